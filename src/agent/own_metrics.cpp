@@ -25,7 +25,7 @@ class OwnList {
   void seconds(const wire::Metric& metric, Duration value) {
     out_.push_back(wire::valued(metric, fmt::format("{:.3f}", std::chrono::duration<double>(value).count())));
   }
-  void moment(const wire::Metric& metric, const std::optional<WallTime>& value) {
+  void timestamp(const wire::Metric& metric, const std::optional<WallTime>& value) {
     if (value) add(metric, std::chrono::floor<std::chrono::seconds>(*value).time_since_epoch().count());
   }
   std::vector<wire::OwnMetric> take() { return std::move(out_); }
@@ -80,7 +80,7 @@ void add_backups(const OwnFigures& in, OwnList& out) {
   const auto add = [&out](const wire::Metric& metric, const wire::JsonValue& figure) {
     if (const auto number = figure.as_integer()) out.add(metric, *number);
   };
-  if (in.backups["newest_backup"].is_null()) out.moment(own_metric("pgdba_backup_end_time"), in.surroundings.backup);
+  if (in.backups["newest_backup"].is_null()) out.timestamp(own_metric("pgdba_backup_end_time"), in.surroundings.backup);
   add(own_metric("pgdba_backup_end_time"), in.backups["newest_backup"]);
   add(own_metric("pgdba_backup_wal_time"), in.backups["newest_wal"]);
   add(own_metric("pgdba_backup_gaps"), in.backups["gaps"]);
@@ -99,8 +99,8 @@ void add_machine(const OwnFigures& in, OwnList& out) {
     out.add(own_metric("pgdba_disk_free_bytes"), disk.free, disk.place);
   for (const Surroundings::Disk& disk : in.surroundings.disks)
     out.add(own_metric("pgdba_disk_size_bytes"), disk.size, disk.place);
-  out.moment(own_metric("pgdba_certificate_end_time"), in.tls.certificate);
-  out.moment(own_metric("pgdba_authority_end_time"), in.tls.authority);
+  out.timestamp(own_metric("pgdba_certificate_end_time"), in.tls.certificate);
+  out.timestamp(own_metric("pgdba_authority_end_time"), in.tls.authority);
 }
 
 void add_agent(const OwnFigures& in, OwnList& out) {

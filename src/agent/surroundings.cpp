@@ -15,10 +15,11 @@ namespace pgdba::agent {
 
 namespace {
 
-void add_disk(std::string place, const std::string& folder, std::set<dev_t>& seen, Surroundings& out) {
+void add_disk(std::string place, const std::string& directory, std::set<dev_t>& seen, Surroundings& out) {
   struct stat info {};
   struct statvfs disk {};
-  if (::stat(folder.c_str(), &info) != 0 || seen.contains(info.st_dev) || ::statvfs(folder.c_str(), &disk) != 0) return;
+  if (::stat(directory.c_str(), &info) != 0 || seen.contains(info.st_dev) || ::statvfs(directory.c_str(), &disk) != 0)
+    return;
   seen.insert(info.st_dev);
   out.disks.push_back(
       {std::move(place), uint64_t{disk.f_bavail} * disk.f_frsize, uint64_t{disk.f_blocks} * disk.f_frsize});

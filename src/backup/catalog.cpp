@@ -99,10 +99,10 @@ WallTime time_in(const JsonValue& json, const char* name) {
 
 }  // namespace
 
-Result<std::vector<std::string>> list_repository(Runner& runner, Repository repository, const std::string& folder) {
+Result<std::vector<std::string>> list_repository(Runner& runner, Repository repository, const std::string& directory) {
   repository.plan.stanza.clear();
   std::vector<std::string> arguments = {"repo-ls"};
-  if (!folder.empty()) arguments.push_back(folder);
+  if (!directory.empty()) arguments.push_back(directory);
   return ask_pgbackrest(runner, repository, arguments).map([](const std::string& said) {
     return split(trim(said), '\n');
   });
@@ -129,13 +129,13 @@ Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::st
   Stanza& stanza = content->stanza;
   Archive& archive = content->archive;
   repository.plan.stanza = stanza.name;
-  const std::string folder = archive_directory(stanza);
+  const std::string directory = archive_directory(stanza);
   drop_foreign_timelines(archive, stanza.backups, primary_timeline);
   const auto read_forks = [&](uint32_t timeline) {
     if (timeline <= 1) return std::vector<Fork>();
     // A timeline that began before the archiving did has no history there, and no backup before it.
     return parse_forks(
-        ask_pgbackrest(runner, repository, {"repo-get", fmt::format("{}/{:08X}.history", folder, timeline)})
+        ask_pgbackrest(runner, repository, {"repo-get", fmt::format("{}/{:08X}.history", directory, timeline)})
             .value_or(""));
   };
   std::vector<Fork> forks = read_forks(archive.timeline);

@@ -31,7 +31,7 @@ struct Catalog {
 // drop_foreign_timelines().
 Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::string& cluster = {},
                             uint32_t primary_timeline = 0);
-Result<std::vector<std::string>> list_repository(Runner& runner, Repository repository, const std::string& folder);
+Result<std::vector<std::string>> list_repository(Runner& runner, Repository repository, const std::string& directory);
 // denied with the way to go if WAL-G has written there.
 Result<void> check_not_wal_g(Runner& runner, const Repository& repository);
 

@@ -85,10 +85,10 @@ pg::HostPort Job::socket() const {
   return {member.text("socket"), static_cast<uint16_t>(member.integer("port"))};
 }
 
-Result<net::Rows> Job::ask(const pg::HostPort& server, std::string sql, Duration patience) {
+Result<net::Rows> Job::ask(const pg::HostPort& server, std::string sql, Duration timeout) {
   net::PgTarget target = pg::target_for(server, login("superuser"), "postgres", "pgdba_backup");
   if (server == socket()) target.sslmode = "disable";
-  return runner.ask(std::move(target), std::move(sql), patience);
+  return runner.ask(std::move(target), std::move(sql), timeout);
 }
 
 Result<Repository> Job::repository() {
@@ -105,9 +105,9 @@ Result<Repository> Job::repository() {
   return out;
 }
 
-Result<os::FileLock> Job::turn(const std::string& name, Duration patience) const {
+Result<os::FileLock> Job::turn(const std::string& name, Duration timeout) const {
   if (auto made = os::make_private_folder(work()); !made) return tl::unexpected(made.error());
-  auto lock = os::FileLock::take(fmt::format("{}/{}.lock", work(), name), patience,
+  auto lock = os::FileLock::take(fmt::format("{}/{}.lock", work(), name), timeout,
                                  [&](pid_t) { say("waiting for another " + name); });
   if (!lock) return fail(Errc::denied, fmt::format("another {} is in progress", name));
   return lock;

@@ -24,16 +24,16 @@ struct Job {
   wire::JsonValue member;  // provided by the agent
   pg::Layout layout;
   Runner runner;
-  ScratchFolder scratch;
+  ScratchDirectory scratch;
 
   [[nodiscard]] std::string work() const { return layout.in_state("backup"); }
   [[nodiscard]] pg::Login login(const char* role) const;  // superuser, replication, rewind
   [[nodiscard]] pg::HostPort socket() const;
-  Result<net::Rows> ask(const pg::HostPort& server, std::string sql, Duration patience = 30s);
+  Result<net::Rows> ask(const pg::HostPort& server, std::string sql, Duration timeout = 30s);
   // Also writes its settings: to work() for the cluster's own repository, otherwise to the scratch directory.
   Result<Repository> repository();
   // One job of this name at a time.
-  [[nodiscard]] Result<os::FileLock> turn(const std::string& name, Duration patience) const;
+  [[nodiscard]] Result<os::FileLock> turn(const std::string& name, Duration timeout) const;
   [[nodiscard]] Result<void> check_room(uint64_t bytes) const;
   [[nodiscard]] Result<void> check_data_movable() const;
   [[nodiscard]] Result<void> check_no_own_archive() const;  // such a setting would win over the cluster's

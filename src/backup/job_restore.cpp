@@ -66,7 +66,7 @@ Answer stage_job(Job& job) {
   auto repository = job.repository();
   if (!repository) return tl::unexpected(repository.error());
   if (auto removed = pg::discard_staged(job.layout); !removed) return tl::unexpected(removed.error());
-  const RestoreOrder order{job.order.text("label"), moment_of(job.order["moment"]), job.scratch.path + "/data",
+  const RestoreOrder order{job.order.text("label"), recovery_target_of(job.order["moment"]), job.scratch.path + "/data",
                            static_cast<uint32_t>(job.order.integer("timeline"))};
   const NewHome home{job.member.text("bin_dir"),
                      job.layout.in_run("r"),

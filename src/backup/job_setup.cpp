@@ -19,14 +19,14 @@ bool is_word(const std::string& text) {
 }
 
 // pgBackRest can use a directory that is empty, missing or already a repository.
-Result<void> check_folder(const Job& job, const std::string& folder) {
-  const auto refuse = [&](const std::string& why) { return fail(Errc::denied, fmt::format("{} {}", folder, why)); };
+Result<void> check_directory(const Job& job, const std::string& directory) {
+  const auto refuse = [&](const std::string& why) { return fail(Errc::denied, fmt::format("{} {}", directory, why)); };
   for (const std::string& own : {job.layout.data_dir, job.layout.state_dir}) {
-    if ((os::real_path(folder) + "/").starts_with(os::real_path(own) + "/"))
+    if ((os::real_path(directory) + "/").starts_with(os::real_path(own) + "/"))
       return refuse("is inside one of the database's own directories");
   }
-  if (os::exists(folder) && !os::is_folder(folder)) return refuse("is not a directory");
-  for (const std::string& name : os::list_folder(folder)) {
+  if (os::exists(directory) && !os::is_folder(directory)) return refuse("is not a directory");
+  for (const std::string& name : os::list_folder(directory)) {
     if (name != "archive" && name != "backup" && name != "lost+found" && !name.starts_with(kMark))
       return refuse("contains other files, such as " + name);
   }
@@ -110,7 +110,7 @@ Answer examine_job(Job& job) {
   auto good = job.check_no_own_archive();
   if (good) good = check_pgbackrest_supports(job, job.layout.data_dir);
   if (good && (plan.in_s3() || !os::list_folder(plan.repo).empty())) good = check_not_wal_g(job.runner, *repository);
-  if (good && !plan.in_s3()) good = check_folder(job, plan.repo);
+  if (good && !plan.in_s3()) good = check_directory(job, plan.repo);
   return answer_of(good);
 }
 
@@ -123,21 +123,21 @@ Answer uri_style_job(Job& job) {
 }
 
 Answer mark_job(Job& job) {
-  const std::string folder = job.order.text("folder"), word = job.order.text("word"), step = job.order.text("step");
-  if (!is_word(word) || !folder.starts_with('/'))
+  const std::string directory = job.order.text("folder"), word = job.order.text("word"), step = job.order.text("step");
+  if (!is_word(word) || !directory.starts_with('/'))
     return fail(Errc::denied, "a marker file requires an absolute directory path and an identifier");
-  const std::string mark = fmt::format("{}/{}{}", folder, kMark, word);
+  const std::string mark = fmt::format("{}/{}{}", directory, kMark, word);
   if (step == "remove") return answer_of(os::remove_tree(mark));
   if (step == "find" && !os::exists(mark)) {
     return fail(Errc::denied, fmt::format("directory {} is not shared with the leader, so the archive would break at "
                                           "the first failover. Mount the same directory on all members, or use s3://",
-                                          folder));
+                                          directory));
   }
   std::error_code shown_below;
-  std::filesystem::create_directories(folder, shown_below);
+  std::filesystem::create_directories(directory, shown_below);
   if (auto written = os::write_atomic(mark, ""); !written) {
     return fail(Errc::denied, fmt::format("{0} cannot write to {1} ({2}): sudo install -d -o {0} -m 700 {1}",
-                                          job.runner.identity().user, folder, written.error().text));
+                                          job.runner.identity().user, directory, written.error().text));
   }
   return wire::JsonValue::object();
 }

@@ -169,8 +169,8 @@ Result<void> PrivateServer::spawn(const Settings& settings) {
   return {};
 }
 
-Result<void> PrivateServer::start(Duration patience) {
-  return launch({}).and_then([&] { return wait_ready(runner_.loop().after(patience)); });
+Result<void> PrivateServer::start(Duration timeout) {
+  return launch({}).and_then([&] { return wait_ready(runner_.loop().after(timeout)); });
 }
 
 Result<void> PrivateServer::replay(Settings settings, const std::function<bool()>& stalled) {
@@ -219,8 +219,8 @@ Result<void> PrivateServer::wait_ready(BootTime deadline) {
   }
 }
 
-Result<net::Rows> PrivateServer::ask(const std::string& sql, Duration patience) {
-  return runner_.ask(private_target(socket_dir_, superuser_, database_, pg::data_dir_major(data_dir_)), sql, patience);
+Result<net::Rows> PrivateServer::ask(const std::string& sql, Duration timeout) {
+  return runner_.ask(private_target(socket_dir_, superuser_, database_, pg::data_dir_major(data_dir_)), sql, timeout);
 }
 
 Result<void> PrivateServer::stop() {

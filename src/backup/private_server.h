@@ -34,12 +34,12 @@ class PrivateServer {
 
   // Waits until the server has reached its recovery target and accepts connections. invalid: it did not; the error
   // contains PostgreSQL's message.
-  Result<void> start(Duration patience);
+  Result<void> start(Duration timeout);
   // In place of start(): as a standby with these settings, which ends by itself at their recovery target. It does not
   // wait for a primary, and it fails as soon as `stalled` returns true.
   using Settings = std::vector<std::pair<std::string_view, std::string>>;
   Result<void> replay(Settings settings, const std::function<bool()>& stalled);
-  Result<net::Rows> ask(const std::string& sql, Duration patience = 30s);
+  Result<net::Rows> ask(const std::string& sql, Duration timeout = 30s);
   Result<void> stop();  // as a shutdown that leaves nothing to recover
 
   // The time of the last replayed transaction according to the log; nullopt if there was none.

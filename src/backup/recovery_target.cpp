@@ -2,181 +2,80 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
-#include <optional>
+#include <ctime>
 
-#include "backup/catalog.h"
-#include "backup/stop_search.h"
-#include "os/files.h"
-#include "pg/wal/wal_reader.h"
+#include "backup/time_text.h"
+#include "base/text.h"
 
 namespace pgdba::backup {
 
-namespace {
-
-constexpr Duration kSearchProgress = 5s;
-
-Result<void> fetch_segment(Runner& runner, const Repository& repository, const std::string& data_dir,
-                           const std::string& name, const std::string& path) {
-  const auto done = pgbackrest(runner, repository, {"--pg1-path=" + data_dir, "archive-get", name, path}, kLongWork);
-  if (done) return {};
-  return fail(Errc::invalid, fmt::format("the WAL can only be read until segment {}: {}", name, done.error().text));
-}
-
-Result<StopSearch> search_archive(Runner& runner, const Repository& repository, const RestoreOrder& order,
-                                  const WalRoute& route, uint64_t consistent, const Say& say) {
-  const std::string path = order.data_dir + "/pg_wal/pgdba_search";
-  BootTime next_report = runner.loop().after(kSearchProgress);
-  auto found = find_stop(route, order.moment, consistent, [&](const std::string& name) {
-    if (runner.loop().now() >= next_report) {
-      say("searching for the recovery target in " + name);
-      next_report = runner.loop().after(kSearchProgress);
+Result<RecoveryTarget> parse_recovery_target(std::string_view text, WallTime now) {
+  text = trim(text);
+  if (text.empty()) return fail(Errc::invalid, "no time was given");
+  RecoveryTarget out;
+  if (iequals(text, "latest")) return out;
+  if (constexpr std::string_view kPrefix = "name:"; text.starts_with(kPrefix) && text.size() > kPrefix.size())
+    return RecoveryTarget{RecoveryTarget::Kind::name, {}, {}, std::string(text.substr(kPrefix.size()))};
+  // "20261224-155903F", optionally followed by "_20261225-020004I"
+  if (text.size() >= 16 && text[8] == '-' && text[15] == 'F' &&
+      text.find_first_not_of("0123456789-_FDI") == std::string_view::npos)
+    return RecoveryTarget{RecoveryTarget::Kind::backup, {}, {}, std::string(text)};
+  if (text.find('/') != std::string_view::npos && text.find(' ') == std::string_view::npos) {
+    if (auto lsn = parse_lsn(text)) {
+      if (text.size() - text.find('/') <= 3 && text.find_first_not_of("0123456789/") == std::string_view::npos)
+        return fail(Errc::invalid, fmt::format("{} could be a date or an LSN: write '2026-12-18 15:04' or {:X}/{:08X}",
+                                               text, lsn->bytes >> 32, lsn->bytes & 0xFFFFFFFFU));
+      out.kind = RecoveryTarget::Kind::lsn;
+      out.lsn = *lsn;
+      return out;
     }
-    return fetch_segment(runner, repository, order.data_dir, name, path).map([&] { return std::string(path); });
-  });
-  if (auto removed = os::remove_tree(path); !removed) return tl::unexpected(removed.error());
-  return found;
-}
-
-// The segment in which a timeline ended is archived only under the name of the next timeline. Recovery along the
-// earlier timeline finds this copy in pg_wal.
-Result<void> provide_fork_segment(Runner& runner, const Repository& repository, const std::string& data_dir,
-                                  const WalRoute& route, const WalRecord& last) {
-  const uint64_t segment = (last.end - 1) / route.segment_size;
-  const std::string& archived = route.files[segment - route.first].name;
-  const std::string needed = pg::wal_file_name(route.timeline_of(last.start), segment, route.segment_size);
-  if (archived == needed) return {};
-  return fetch_segment(runner, repository, data_dir, archived, data_dir + "/pg_wal/" + needed).and_then([&] {
-    return os::write_atomic(fmt::format("{}/pg_wal/archive_status/{}.done", data_dir, needed), "");
-  });
-}
-
-// PostgreSQL needs the history file of its target timeline, and reads it from pg_wal if the archive lacks it. The
-// history of a later timeline has the same lines.
-Result<void> provide_history(const std::string& data_dir, const WalRoute& route, uint32_t timeline) {
-  if (timeline == route.timeline) return {};
-  std::string text;
-  for (const Fork& fork : route.forks) {
-    if (fork.timeline < timeline)
-      text += fmt::format("{}\t{}\tno recovery target specified\n", fork.timeline, format_lsn(Lsn{fork.end}));
   }
-  if (text.empty()) return {};
-  return os::write_atomic(fmt::format("{}/pg_wal/{:08X}.history", data_dir, timeline), text);
-}
-
-Result<void> append_settings(const std::string& data_dir, const std::string& settings) {
-  const std::string path = data_dir + "/postgresql.auto.conf";
-  return os::read_file(path).and_then(
-      [&](const std::string& text) { return os::write_atomic(path, text + "\n" + settings); });
-}
-
-// For a search that reached the end of the route without passing the target. The result is a warning, or empty.
-Result<std::string> check_end_of_route(const RestoreOrder& order, const Backup& backup, const WalRoute& route) {
-  const Moment& target = order.moment;
-  const WalRoute::File& last = route.files.back();
-  if (target.kind == Moment::Kind::latest) return std::string();
-  if (target.kind == Moment::Kind::time && target.time <= std::max<WallTime>(last.archived, backup.stop + 1s))
-    return fmt::format(
-        "the archive has no commit after the target; a transaction that committed after {} was closed for archiving "
-        "is not restored",
-        last.name);
-  return fail(Errc::not_found, fmt::format("the WAL after {} does not reach {}: it ends with {}", order.label,
-                                           describe(target), last.name));
-}
-
-void note_gap(const Catalog& catalog, const std::string& label, RecoveryStop& stop) {
-  for (const Span& span : catalog.spans) {
-    if (span.missing.empty() || std::ranges::count(span.backups, label) == 0) continue;
-    stop.at_gap = true;
-    stop.warnings.push_back(fmt::format("the archive lacks {}, so transactions after {} are not restored", span.missing,
-                                        format_here(span.to)));
+  if (auto time = parse_time_text(text, now)) {
+    if (!*time) return tl::unexpected(time->error());
+    out.kind = RecoveryTarget::Kind::time;
+    out.time = **time;
+    return out;
   }
+  out.kind = RecoveryTarget::Kind::name;
+  out.name = std::string(text);
+  return out;
 }
 
-// "shop, sales"; empty if the query returns no row.
-Result<std::string> list_names(PrivateServer& server, std::string_view query) {
-  return server
-      .ask(fmt::format("SELECT string_agg(quote_ident(name), ', ') AS names FROM ({}) AS t (name)", query), kLongWork)
-      .map([](const net::Rows& rows) { return std::string(rows.text(0, "names").value_or("")); });
+std::string format_here(WallTime time) {
+  const auto whole = std::chrono::floor<std::chrono::seconds>(time);
+  const time_t at = whole.time_since_epoch().count();
+  tm here{};
+  ::localtime_r(&at, &here);
+  char clock[64], zone[16];
+  std::strftime(clock, sizeof clock, "%Y-%m-%d %H:%M:%S", &here);
+  std::strftime(zone, sizeof zone, "%z", &here);
+  const auto fraction = std::chrono::duration_cast<std::chrono::microseconds>(time - whole).count();
+  return fraction == 0 ? fmt::format("{} {}", clock, zone) : fmt::format("{}.{:06} {}", clock, fraction, zone);
 }
 
-}  // namespace
-
-Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& repository, const RestoreOrder& order,
-                                      const Say& say) {
-  const auto catalog = ask_catalog(runner, repository, {}, order.timeline);
-  if (!catalog) return tl::unexpected(catalog.error());
-  const std::vector<Backup>& backups = catalog->stanza.backups;
-  const auto backup = std::ranges::find(backups, order.label, &Backup::label);
-  if (backup == backups.end()) return fail(Errc::invalid, fmt::format("backup {} has expired", order.label));
-  RecoveryStop out{backup->lsn_stop};
-  if (backup->damaged)
-    out.warnings.push_back(fmt::format(
-        "backup {} is damaged, so the restored data has pages with invalid checksums; --backup LABEL selects another "
-        "backup",
-        order.label));
-  if (order.moment.kind == Moment::Kind::backup) return out;
-  if (auto reaches = check_backup_reaches(*backup, order.moment); !reaches) return tl::unexpected(reaches.error());
-  const WalRoute route = catalog->route(*backup);
-  if (route.files.empty())
-    return fail(Errc::invalid, fmt::format("the archive lacks the WAL that follows backup {}", order.label));
-
-  const auto found = search_archive(runner, repository, order, route, backup->lsn_stop, say);
-  if (!found) return tl::unexpected(found.error());
-  if (!found->reached) {
-    const auto warning = check_end_of_route(order, *backup, route);
-    if (!warning) return tl::unexpected(warning.error());
-    if (!warning->empty()) out.warnings.push_back(*warning);
+std::string describe(const RecoveryTarget& target) {
+  switch (target.kind) {
+    case RecoveryTarget::Kind::latest: return "the end of the archived WAL";
+    case RecoveryTarget::Kind::backup: return "the end of backup " + target.name;
+    case RecoveryTarget::Kind::lsn: return "LSN " + format_lsn(target.lsn);
+    case RecoveryTarget::Kind::name: return fmt::format("the restore point '{}'", target.name);
+    case RecoveryTarget::Kind::time: break;
   }
-  if (order.moment.kind == Moment::Kind::latest) note_gap(*catalog, order.label, out);
-  std::string settings = "recovery_target = 'immediate'\nrecovery_target_timeline = 'current'\n";
-  if (const auto& last = found->last) {
-    const uint32_t timeline = route.timeline_of(last->start);
-    // "current" needs no history file, which the archive lacks for a timeline that began before archiving did.
-    const bool same = backup->wal_stop.starts_with(fmt::format("{:08X}", timeline));
-    settings = fmt::format("recovery_target_timeline = '{}'\n", same ? "current" : std::to_string(timeline));
-    if (auto provided = same ? Result<void>() : provide_history(order.data_dir, route, timeline); !provided)
-      return tl::unexpected(provided.error());
-    out.end = last->end;
-    // `latest` also includes what is archived during the replay.
-    out.exact = order.moment.kind != Moment::Kind::latest || timeline != route.timeline;
-    if (out.exact)
-      settings +=
-          fmt::format("recovery_target_lsn = '{}'\nrecovery_target_inclusive = on\n", format_lsn(Lsn{last->start}));
-    if (auto provided = provide_fork_segment(runner, repository, order.data_dir, route, *last); !provided)
-      return tl::unexpected(provided.error());
-  }
-  return append_settings(order.data_dir, settings).map([&] { return out; });
+  const std::string here = format_here(target.time);
+  return here.ends_with("+0000") ? here : fmt::format("{} ({})", here, format_utc(target.time));
 }
 
-Result<void> check_recovery(PrivateServer& server, const RecoveryStop& stop, Restored& restored) {
-  const std::vector<Fork> forks = parse_forks(restored.history);
-  const uint64_t end = forks.empty() ? 0 : forks.back().end;
-  if (stop.exact ? end != stop.end : end < stop.end)
-    return fail(Errc::invalid, fmt::format("recovery ended at {}, but the target is at {}", format_lsn(Lsn{end}),
-                                           format_lsn(Lsn{stop.end})));
-  restored.warnings = stop.warnings;
-  // DROP DATABASE sets datconnlimit to -2 and removes the files before it commits.
-  const auto databases = list_names(
-      server, "SELECT datname FROM pg_database WHERE datconnlimit = -2 OR coalesce(pg_database_size(oid), 0) = 0");
-  const auto tablespaces = list_names(server,
-                                      "SELECT spcname FROM pg_tablespace WHERE spcname NOT IN ('pg_default', "
-                                      "'pg_global') AND (pg_stat_file('pg_tblspc/' || oid, true)).isdir IS NULL");
-  const auto prepared = list_names(server, "SELECT gid FROM pg_prepared_xacts");
-  for (const auto* names : {&databases, &tablespaces, &prepared}) {
-    if (!*names) return tl::unexpected(Error(names->error()).context("could not check the restored data"));
-  }
-  if (!databases->empty())
-    restored.warnings.push_back(
-        fmt::format("database {} is unusable: DROP DATABASE had started before the recovery target", *databases));
-  if (!tablespaces->empty())
-    restored.warnings.push_back(
-        fmt::format("tablespace {} is unusable: DROP TABLESPACE had started before the recovery target", *tablespaces));
-  if (!prepared->empty())
-    restored.warnings.push_back(fmt::format(
-        "prepared transactions hold their locks until COMMIT PREPARED or ROLLBACK PREPARED: {}", *prepared));
-  restored.complete = !stop.at_gap && databases->empty() && tablespaces->empty();
-  return {};
+wire::JsonValue json_of(const RecoveryTarget& target) {
+  return wire::JsonValue()
+      .set("kind", static_cast<int>(target.kind))
+      .set("time", format_utc(target.time))
+      .set("lsn", format_lsn(target.lsn))
+      .set("name", target.name);
+}
+
+RecoveryTarget recovery_target_of(const wire::JsonValue& json) {
+  return {static_cast<RecoveryTarget::Kind>(json.integer("kind")), parse_utc(json.text("time")).value_or(WallTime{}),
+          parse_lsn(json.text("lsn")).value_or(Lsn{}), json.text("name")};
 }
 
 }  // namespace pgdba::backup

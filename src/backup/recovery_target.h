@@ -1,35 +1,34 @@
-// Translates a recovery target into the last WAL record to replay, and checks that recovery stopped there.
-//
-// PostgreSQL's own targets are not sufficient:
-// - recovery_target_time replays everything up to the first commit after the target, including records that take
-//   effect without a commit (DROP DATABASE, DROP TABLESPACE, sequences). It fails if there is no such commit.
-// - A recovery that stops before it reaches recovery_target_timeline writes a history that no standby can follow.
-//
-// Invariant: recovery ends with a record that precedes the target, and its target timeline is that record's timeline.
+// The recovery target as the user specifies it.
 #pragma once
 
-#include <cstdint>
 #include <string>
-#include <vector>
+#include <string_view>
 
-#include "backup/private_server.h"
-#include "backup/restore.h"
+#include "base/error.h"
+#include "base/lsn.h"
+#include "base/time.h"
+#include "wire/json_value.h"
 
 namespace pgdba::backup {
 
-struct RecoveryStop {
-  uint64_t end = 0;    // of the last record to replay
-  bool exact = false;  // false: recovery may continue after `end`
-  std::vector<std::string> warnings{};
-  bool at_gap = false;  // the target is `latest`, and the archive has WAL that recovery cannot reach
+struct RecoveryTarget {
+  enum class Kind { latest, time, lsn, name, backup };
+  Kind kind = Kind::latest;
+  WallTime time{};
+  Lsn lsn;
+  std::string name;  // of pg_create_restore_point, or a backup's label
 };
 
-// Reads the archived WAL near the target and writes the recovery settings into the restored data directory.
-// not_found: the archive does not reach the target.
-Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& repository, const RestoreOrder& order,
-                                      const Say& say);
+// "latest", a time (backup/time_text.h), an LSN, a backup's label, or the name of a restore point. The prefix "name:"
+// marks a name that would otherwise be read as one of the others.
+Result<RecoveryTarget> parse_recovery_target(std::string_view text, WallTime now);
 
-// After the promotion. Fails if `restored.history` shows another end of recovery; adds warnings about the contents.
-Result<void> check_recovery(PrivateServer& server, const RecoveryStop& stop, Restored& restored);
+// "2026-12-18 15:04:05 +0100" in the caller's zone.
+std::string format_here(WallTime time);
+// Also shows the time in UTC if that differs from local time.
+std::string describe(const RecoveryTarget& target);
+
+wire::JsonValue json_of(const RecoveryTarget& target);
+RecoveryTarget recovery_target_of(const wire::JsonValue& json);
 
 }  // namespace pgdba::backup

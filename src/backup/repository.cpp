@@ -190,10 +190,10 @@ Result<void> create_stanza(Runner& runner, const Repository& repository, const s
       .map([](const std::string&) {});
 }
 
-ScratchFolder::ScratchFolder(std::string folder) : path(std::move(folder)) {
+ScratchDirectory::ScratchDirectory(std::string directory) : path(std::move(directory)) {
   (void)os::remove_tree(path);
 }
-ScratchFolder::~ScratchFolder() {
+ScratchDirectory::~ScratchDirectory() {
   (void)os::remove_tree(path);
 }
 

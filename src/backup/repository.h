@@ -70,11 +70,11 @@ Result<std::string> ask_pgbackrest(Runner& runner, const Repository& repository,
 Result<void> create_stanza(Runner& runner, const Repository& repository, const std::string& data_dir);
 
 // A temporary directory. The destructor removes it; the constructor removes any leftover at the same path.
-struct ScratchFolder {
-  explicit ScratchFolder(std::string folder);
-  ~ScratchFolder();
-  ScratchFolder(const ScratchFolder&) = delete;
-  ScratchFolder& operator=(const ScratchFolder&) = delete;
+struct ScratchDirectory {
+  explicit ScratchDirectory(std::string directory);
+  ~ScratchDirectory();
+  ScratchDirectory(const ScratchDirectory&) = delete;
+  ScratchDirectory& operator=(const ScratchDirectory&) = delete;
   std::string path;
 };
 

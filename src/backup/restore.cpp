@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "backup/private_server.h"
-#include "backup/recovery_target.h"
+#include "backup/recovery_stop.h"
 #include "backup/tablespace_guard.h"
 #include "base/text.h"
 #include "net/password.h"
@@ -110,41 +110,41 @@ std::string describe(const std::vector<Span>& spans) {
   return parts.empty() ? "no point in time" : join(parts, "; ");
 }
 
-Result<std::string> choose_backup(const Moment& moment, const std::vector<Backup>& backups,
+Result<std::string> choose_backup(const RecoveryTarget& target, const std::vector<Backup>& backups,
                                   const std::vector<Span>& spans, bool grows) {
   if (backups.empty()) return fail(Errc::invalid, "there is no backup yet");
   const auto impossible = [&] {
-    return fail(Errc::invalid, fmt::format("no backup can be recovered to {}. Recoverable range: {}", describe(moment),
+    return fail(Errc::invalid, fmt::format("no backup can be recovered to {}. Recoverable range: {}", describe(target),
                                            describe(spans)));
   };
-  if (moment.kind == Moment::Kind::time) {
+  if (target.kind == RecoveryTarget::Kind::time) {
     for (auto span = spans.rbegin(); span != spans.rend(); ++span) {
-      const bool reaches = moment.time <= span->to || (grows && span == spans.rbegin() && span->missing.empty());
-      const Backup* backup = reaches ? newest_before(*span, backups, moment.time) : nullptr;
+      const bool reaches = target.time <= span->to || (grows && span == spans.rbegin() && span->missing.empty());
+      const Backup* backup = reaches ? newest_before(*span, backups, target.time) : nullptr;
       if (backup != nullptr) return backup->label;
     }
     return impossible();
   }
-  if (moment.kind == Moment::Kind::backup) return moment.name;
+  if (target.kind == RecoveryTarget::Kind::backup) return target.name;
   for (auto span = spans.rbegin(); span != spans.rend(); ++span) {
     for (auto label = span->backups.rbegin(); label != span->backups.rend(); ++label) {
       const Backup* backup = find_backup(backups, *label);
       if (backup == nullptr || backup->abandoned) continue;
-      if (moment.kind != Moment::Kind::lsn || backup->lsn_stop <= moment.lsn.bytes) return backup->label;
+      if (target.kind != RecoveryTarget::Kind::lsn || backup->lsn_stop <= target.lsn.bytes) return backup->label;
     }
   }
   return impossible();
 }
 
-Result<void> check_backup_reaches(const Backup& backup, const Moment& moment) {
-  if (moment.kind == Moment::Kind::backup) return {};
+Result<void> check_backup_reaches(const Backup& backup, const RecoveryTarget& target) {
+  if (target.kind == RecoveryTarget::Kind::backup) return {};
   if (backup.abandoned)
     return fail(Errc::invalid, fmt::format("backup {0} is on a timeline that a failover abandoned, so it can be "
                                            "restored only to its own end, with --to {0}",
                                            backup.label));
-  if ((moment.kind == Moment::Kind::time && moment.time < backup.stop) ||
-      (moment.kind == Moment::Kind::lsn && moment.lsn.bytes < backup.lsn_stop))
-    return fail(Errc::invalid, fmt::format("backup {} ended after {}", backup.label, describe(moment)));
+  if ((target.kind == RecoveryTarget::Kind::time && target.time < backup.stop) ||
+      (target.kind == RecoveryTarget::Kind::lsn && target.lsn.bytes < backup.lsn_stop))
+    return fail(Errc::invalid, fmt::format("backup {} ended after {}", backup.label, describe(target)));
   return {};
 }
 
@@ -153,12 +153,12 @@ std::vector<std::string> restore_arguments(const RestoreOrder& order) {
       "--set=" + order.label, "--pg1-path=" + order.data_dir,
       // Else a tablespace would be restored into the place of the one that the old cluster uses.
       "--tablespace-map-all=" + tablespace_directory(order),
-      // Whoever starts it: it must not archive into the place of what it came from.
+      // However it is started, it must not archive to the repository from which it was restored.
       "--archive-mode=off", "--log-level-console=detail"};
   // For other targets, prepare_recovery() adds the settings after it has read the WAL.
-  if (order.moment.kind == Moment::Kind::backup) {
+  if (order.target.kind == RecoveryTarget::Kind::backup) {
     out.insert(out.end(), {"--type=immediate", "--target-action=promote"});
-  } else if (order.moment.kind != Moment::Kind::latest || order.timeline != 0) {
+  } else if (order.target.kind != RecoveryTarget::Kind::latest || order.timeline != 0) {
     out.emplace_back("--target-timeline=current");  // else pgBackRest may reject the archive's newest timeline
   }
   out.emplace_back("restore");

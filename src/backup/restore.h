@@ -1,39 +1,39 @@
-// Which backup leads to a point in time, and pgBackRest's restore of it into a folder.
+// Chooses the backup for a recovery target, and restores it into a directory with pgBackRest.
 #pragma once
 
 #include <string>
 #include <vector>
 
-#include "backup/moment.h"
+#include "backup/recovery_target.h"
 #include "backup/repository.h"
 #include "backup/span.h"
 #include "pg/settings.h"
 
 namespace pgdba::backup {
 
-// The newest backup from which the WAL leads to `moment`. `grows`: the cluster has just archived all that it has, so
+// The newest backup from which the WAL leads to `target`. `grows`: the cluster has just archived all that it has, so
 // the last span reaches until now. invalid: nothing leads there; the text says what can be restored.
-Result<std::string> choose_backup(const Moment& moment, const std::vector<Backup>& backups,
+Result<std::string> choose_backup(const RecoveryTarget& target, const std::vector<Backup>& backups,
                                   const std::vector<Span>& spans, bool grows);
 
 // For a backup that the user has named. invalid: recovery from it cannot reach the target.
-Result<void> check_backup_reaches(const Backup& backup, const Moment& moment);
+Result<void> check_backup_reaches(const Backup& backup, const RecoveryTarget& target);
 
 // "2026-12-24 15:59 +0100 to …; …"
 std::string describe(const std::vector<Span>& spans);
 
 struct RestoreOrder {
   std::string label;
-  Moment moment;
+  RecoveryTarget target;
   std::string data_dir;   // empty or missing
   uint32_t timeline = 0;  // the timeline whose history is followed; 0: the newest in the archive
 };
 std::vector<std::string> restore_arguments(const RestoreOrder& order);
-// The files only: PostgreSQL has the WAL still to replay.
+// Restores only the files; PostgreSQL has yet to replay the WAL.
 Result<void> restore_files(Runner& runner, const Repository& repository, const RestoreOrder& order,
                            const Runner::Progress& progress);
 
-// What the restored server needs of the cluster that it is going to begin.
+// The properties of the cluster that the restored server will bootstrap.
 struct NewHome {
   std::string bin_dir, socket_dir;
   std::vector<pg::Login> roles;          // the superuser first
@@ -48,8 +48,8 @@ struct Restored {
   std::vector<std::string> warnings{};
   bool complete = true;  // false: WAL is missing, or a database or tablespace is unusable; a warning says which
 };
-// From an empty folder to a stopped server that has reached the moment and that nobody owns. not_found: the archive
-// ends before it.
+// Turns an empty directory into a stopped server that has reached the recovery target and belongs to no cluster.
+// not_found: the archive ends before the target.
 Result<Restored> restore_server(Runner& runner, const Repository& repository, const RestoreOrder& order,
                                 const NewHome& home, const Say& say);
 // This data, or data that it descends from, came out of that stanza. Its WAL would mix with that of the cluster which

@@ -94,10 +94,10 @@ Result<std::string> Runner::run(std::vector<std::string> argv, TimeLimits limits
   return fail(Errc::invalid, fmt::format("{}: {}", name, why.empty() ? ran->status.describe() : why));
 }
 
-Result<net::Rows> Runner::ask(net::PgTarget server, std::string sql, Duration patience) {
+Result<net::Rows> Runner::ask(net::PgTarget server, std::string sql, Duration timeout) {
   auto unlimited = pg::unlimited_session_settings(postgres_major_);
   server.settings.insert(server.settings.begin(), unlimited.begin(), unlimited.end());
-  const BootTime deadline = loop_.after(patience);
+  const BootTime deadline = loop_.after(timeout);
   return net::run_blocking(loop_, ask_once(loop_, std::move(server), std::move(sql), deadline), deadline + 100ms);
 }
 

@@ -1,4 +1,4 @@
-// Runs programs as the cluster's user, whoever has called pgdba, and waits for them.
+// Runs programs as the cluster's user, regardless of the calling user, and waits for them.
 #pragma once
 
 #include <chrono>
@@ -40,7 +40,7 @@ class Runner {
   Result<std::string> run(std::vector<std::string> argv, TimeLimits limits,
                           std::vector<std::pair<std::string, std::string>> environment = {},
                           const Progress& progress = {});
-  Result<net::Rows> ask(net::PgTarget server, std::string sql, Duration patience = 30s);  // on a connection of its own
+  Result<net::Rows> ask(net::PgTarget server, std::string sql, Duration timeout = 30s);  // on a connection of its own
 
   // Programs and sessions ignore the limits that are set for the server, a role or a database. Some of these settings
   // exist only in newer versions, so they are overridden only after this call.
@@ -58,12 +58,12 @@ class Runner {
   bool ignores_mode_changes_ = false;
 };
 
-// What a failed pgbackrest means to a person: its errors and hints without their numbers, else the end of the output.
+// The errors and hints of a failed pgbackrest without their numbers, otherwise the end of its output.
 std::string problem_in(std::string_view output);
 
-// A line for the person who waits.
+// Prints a progress message.
 using Say = std::function<void(const std::string&)>;
-// Says "43 % copied" as pgbackrest goes on, a few times.
+// Prints "43 % copied" a few times while pgbackrest runs.
 Runner::Progress say_percent(Say say, std::string what);
 
 }  // namespace pgdba::backup

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "backup/moment.h"
+#include "backup/recovery_target.h"
 
 namespace pgdba::backup {
 

@@ -13,31 +13,31 @@ namespace {
 
 enum class Verdict { skip, candidate, stop_after, stop_before };
 
-Verdict judge_record(const pg::WalReader& record, const Moment& target, uint64_t consistent) {
+Verdict judge_record(const pg::WalReader& record, const RecoveryTarget& target, uint64_t consistent) {
   switch (target.kind) {
-    case Moment::Kind::time: {
+    case RecoveryTarget::Kind::time: {
       const auto time = record.transaction_time();
       return !time ? Verdict::skip : *time <= target.time ? Verdict::candidate : Verdict::stop_before;
     }
-    case Moment::Kind::lsn:
+    case RecoveryTarget::Kind::lsn:
       if (record.start() < target.lsn.bytes) return Verdict::candidate;
       return record.start() == target.lsn.bytes && record.is_commit() ? Verdict::stop_after : Verdict::stop_before;
-    case Moment::Kind::name:
+    case RecoveryTarget::Kind::name:
       return record.start() >= consistent && record.restore_point() == target.name ? Verdict::stop_after
                                                                                    : Verdict::skip;
-    case Moment::Kind::latest:
-    case Moment::Kind::backup: break;
+    case RecoveryTarget::Kind::latest:
+    case RecoveryTarget::Kind::backup: break;
   }
   return Verdict::candidate;
 }
 
 // The index in route.files at which the search starts. Only an estimate: the repository may have another clock.
-size_t first_guess(const WalRoute& route, const Moment& target) {
+size_t first_guess(const WalRoute& route, const RecoveryTarget& target) {
   size_t index = route.files.size();
-  if (target.kind == Moment::Kind::name) index = 0;
-  if (target.kind == Moment::Kind::lsn)
+  if (target.kind == RecoveryTarget::Kind::name) index = 0;
+  if (target.kind == RecoveryTarget::Kind::lsn)
     index = std::max(target.lsn.bytes / route.segment_size, route.first) - route.first;
-  if (target.kind == Moment::Kind::time) {
+  if (target.kind == RecoveryTarget::Kind::time) {
     const auto later = [&](const WalRoute::File& file) { return file.archived + 1s > target.time; };
     index = static_cast<size_t>(std::ranges::find_if(route.files, later) - route.files.begin());
   }
@@ -46,7 +46,7 @@ size_t first_guess(const WalRoute& route, const Moment& target) {
 
 class RouteScanner {
  public:
-  RouteScanner(const WalRoute& route, const Moment& target, uint64_t consistent, const FetchSegment& fetch)
+  RouteScanner(const WalRoute& route, const RecoveryTarget& target, uint64_t consistent, const FetchSegment& fetch)
       : route_(route),
         target_(target),
         consistent_(consistent),
@@ -94,7 +94,7 @@ class RouteScanner {
   }
 
   const WalRoute& route_;
-  const Moment& target_;
+  const RecoveryTarget& target_;
   uint64_t consistent_;
   const FetchSegment& fetch_;
   pg::WalReader reader_;
@@ -107,7 +107,7 @@ class RouteScanner {
 
 }  // namespace
 
-Result<StopSearch> find_stop(const WalRoute& route, const Moment& target, uint64_t consistent,
+Result<StopSearch> find_stop(const WalRoute& route, const RecoveryTarget& target, uint64_t consistent,
                              const FetchSegment& fetch) {
   RouteScanner scanner(route, target, consistent, fetch);
   for (size_t index = first_guess(route, target), step = 1;; index -= std::min(index, step), step *= 2) {
@@ -115,7 +115,7 @@ Result<StopSearch> find_stop(const WalRoute& route, const Moment& target, uint64
     if (scanner.result().last || index == 0) break;
   }
   StopSearch out = scanner.result();
-  if (target.kind == Moment::Kind::lsn && out.last) {
+  if (target.kind == RecoveryTarget::Kind::lsn && out.last) {
     // pg_current_wal_insert_lsn() points past the header of a page that has no record yet.
     constexpr uint64_t kLongPageHeader = 40;
     const bool at_boundary = out.last->end % route.segment_size == 0;

@@ -13,7 +13,7 @@
 #include <optional>
 #include <string>
 
-#include "backup/moment.h"
+#include "backup/recovery_target.h"
 #include "backup/span.h"
 
 namespace pgdba::backup {
@@ -30,7 +30,7 @@ struct StopSearch {
 using FetchSegment = std::function<Result<std::string>(const std::string& name)>;
 
 // `route` must not be empty. `consistent`: the backup's consistency point.
-Result<StopSearch> find_stop(const WalRoute& route, const Moment& target, uint64_t consistent,
+Result<StopSearch> find_stop(const WalRoute& route, const RecoveryTarget& target, uint64_t consistent,
                              const FetchSegment& fetch);
 
 }  // namespace pgdba::backup

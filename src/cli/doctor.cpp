@@ -85,8 +85,8 @@ Done doctor(CommandContext& context, const DoctorOptions& options) {
   const Target& target = deployment.target();
   const os::ActAs act(deployment.identity());
   client::Rest rest(context.loop, target.credentials, target.tls);
-  const Duration patience = ops::patience_for(options.timeout_s);
-  ops::Examination seen = ops::examine(context, rest, deployment, patience);
+  const Duration timeout = ops::diagnosis_timeout(options.timeout_s);
+  ops::Examination seen = ops::examine(context, rest, deployment, timeout);
   for (ops::Unknown& item : seen.unknown) item.text = context.terminal.qualify(item.text);
   const auto findings = qualified_findings(context.terminal, seen);
   if (context.terminal.structured()) {

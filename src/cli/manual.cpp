@@ -85,7 +85,7 @@ Outcome<void> write_text(const std::string& path, const std::string& text) {
   return {};
 }
 
-Done write_manual(CommandContext& context, const CLI::App& app, const std::string& folder) {
+Done write_manual(CommandContext& context, const CLI::App& app, const std::string& directory) {
   std::vector<ManualCommand> all = describe(app);
   for (const auto& [name, about] : kServiceCommands) {
     auto program = describe_program(context.loop, name, about);
@@ -102,7 +102,7 @@ Done write_manual(CommandContext& context, const CLI::App& app, const std::strin
     files.emplace_back(fmt::format("man/{}.1", name), man_page(command, all));
   }
   for (const auto& [name, text] : files) {
-    if (auto done = write_text(fmt::format("{}/{}", folder, name), text); !done) return tl::unexpected(done.error());
+    if (auto done = write_text(fmt::format("{}/{}", directory, name), text); !done) return tl::unexpected(done.error());
   }
   return Exit::done;
 }
@@ -139,12 +139,12 @@ std::vector<ManualCommand> describe(const CLI::App& app) {
 }
 
 void add_manual(CLI::App& app, Parsed& parsed) {
-  auto folder = std::make_shared<std::string>();
+  auto directory = std::make_shared<std::string>();
   CLI::App* command = app.add_subcommand("manual", "Write man pages and shell completions to a directory");
   command->group("");  // for packaging only
-  command->add_option("directory", *folder, "Output directory")->type_name("DIR")->required();
-  command->callback([folder, &app, &parsed] {
-    parsed.run = [folder, &app](CommandContext& context) { return write_manual(context, app, *folder); };
+  command->add_option("directory", *directory, "Output directory")->type_name("DIR")->required();
+  command->callback([directory, &app, &parsed] {
+    parsed.run = [directory, &app](CommandContext& context) { return write_manual(context, app, *directory); };
   });
 }
 

@@ -13,10 +13,10 @@ namespace pgdba::cli {
 namespace {
 
 // Prefers a replica, whose page remains available during a failover.
-std::string member_to_watch(const Sight& sight) {
+std::string member_to_watch(const Sight& status) {
   auto streams = std::ranges::find_if(
-      sight.members, [](const MemberSight& member) { return member.status && member.state == "streaming"; });
-  return streams != sight.members.end() ? streams->endpoint : client::best_endpoint(sight);
+      status.members, [](const MemberSight& member) { return member.status && member.state == "streaming"; });
+  return streams != status.members.end() ? streams->endpoint : client::best_endpoint(status);
 }
 
 // Whether a browser was asked to; what it makes of it, it shows.

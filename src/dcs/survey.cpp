@@ -19,13 +19,13 @@ namespace etcd = wire::etcd;
 using Self = std::shared_ptr<Calls>;
 
 constexpr Duration kEvery = 30s;
-constexpr Duration kSoon = 5s;      // while a member is not known yet
-constexpr Duration kPatience = 1s;  // with one address
-constexpr int kQuotaRounds = 20;    // a member may have been started again with another quota
+constexpr Duration kSoon = 5s;            // while a member is not known yet
+constexpr Duration kAddressTimeout = 1s;  // with one address
+constexpr int kQuotaRounds = 20;          // a member may have been started again with another quota
 
 Task<Result<std::string>> fetch(Self calls, net::Url url, std::string method, std::string path) {
   auto connection = calls->connection_to(url);
-  const BootTime limit = calls->loop.after(kPatience);
+  const BootTime limit = calls->loop.after(kAddressTimeout);
   if (auto connected = co_await connection->connect(limit); !connected) co_return tl::unexpected(connected.error());
   net::Request request;
   request.method = std::move(method);

@@ -63,7 +63,7 @@ Outcome<std::vector<ClusterListing>> list_clusters(const Context& context) {
     if (std::ranges::count(*known, name, &Registered::name) > 0) continue;  // --name selects the registered one
     if (const auto node = read_node_file(name)) {
       out.push_back(
-          {name, "server", name, false, node->folder(), node->state(), {}, node_target(*node).endpoints(), {}});
+          {name, "server", name, false, node->directory(), node->state(), {}, node_target(*node).endpoints(), {}});
     } else {
       context.progress.warn(node.error().text);
     }

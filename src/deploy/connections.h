@@ -12,7 +12,7 @@ namespace pgdba::deploy {
 using Variables = std::vector<std::pair<std::string, std::string>>;
 
 // The superuser's connection to one member.
-struct Door {
+struct ConnectionInfo {
   std::string member;
   net::PgTarget target;
   std::string psql;    // the equivalent psql command, without further options

@@ -88,10 +88,10 @@ class Deployment {
   virtual std::vector<CertificateExpiry> certificates(Context&) const { return {}; }
   virtual std::optional<Recommendation> check_etcd_access() const { return {}; }
 
-  virtual Urls urls(const Sight& sight) const = 0;  // as `status` shows them
+  virtual Urls urls(const Sight& status) const = 0;  // as `status` shows them
   virtual Outcome<Connections> connections() const = 0;
   virtual Outcome<PsqlLaunch> psql(Context& context) const = 0;
-  virtual Door member_connection(const Sight& sight, size_t index) const = 0;
+  virtual ConnectionInfo member_connection(const Sight& status, size_t index) const = 0;
   virtual Outcome<PasswordStore> password_store() const = 0;
   virtual Outcome<std::shared_ptr<PasswordHosts>> password_hosts() const = 0;
   // Returns null if the caller cannot read the superuser's password.

@@ -17,10 +17,10 @@ std::vector<wire::ProgramState> ProgramSurvey::states() const {
   return out;
 }
 
-void survey_members(Rest& rest, const Sight& sight, Duration timeout, ProgramSurvey& survey) {
+void survey_members(Rest& rest, const Sight& status, Duration timeout, ProgramSurvey& survey) {
   std::vector<std::string> names;
   std::vector<client::Call> calls;
-  for (const MemberSight& member : sight.members) {
+  for (const MemberSight& member : status.members) {
     if (!member.status) survey.unchecked.emplace(member.name, "its agent is not reachable");
     if (!member.status || !member.status->pgdba) continue;
     names.push_back(member.name);
@@ -42,9 +42,9 @@ void survey_members(Rest& rest, const Sight& sight, Duration timeout, ProgramSur
   }
 }
 
-ProgramSurvey survey_programs(const Deployment& deployment, Rest& rest, const Sight& sight, Duration timeout) {
-  ProgramSurvey survey = deployment.survey_services(rest.loop(), sight, timeout);
-  survey_members(rest, sight, timeout, survey);
+ProgramSurvey survey_programs(const Deployment& deployment, Rest& rest, const Sight& status, Duration timeout) {
+  ProgramSurvey survey = deployment.survey_services(rest.loop(), status, timeout);
+  survey_members(rest, status, timeout, survey);
   return survey;
 }
 

@@ -25,7 +25,7 @@ struct ProgramSurvey {
 };
 
 // Adds what the responding agents report, unless the survey already has it.
-void survey_members(Rest& rest, const Sight& sight, Duration timeout, ProgramSurvey& survey);
-ProgramSurvey survey_programs(const Deployment& deployment, Rest& rest, const Sight& sight, Duration timeout);
+void survey_members(Rest& rest, const Sight& status, Duration timeout, ProgramSurvey& survey);
+ProgramSurvey survey_programs(const Deployment& deployment, Rest& rest, const Sight& status, Duration timeout);
 
 }  // namespace pgdba::deploy

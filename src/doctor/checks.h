@@ -39,7 +39,7 @@ struct Check {
   std::string_view asks;
   std::optional<Urgency> (*urgent)(const Fact&) = nullptr;  // nullopt: all is well
   std::string_view says;
-  std::string_view mend;
+  std::string_view fix;
   std::string_view subject =
       {};  // the column that names the object. A member's own warning with that name in it is a duplicate
   InStatus in_status = InStatus::by_urgency;

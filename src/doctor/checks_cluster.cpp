@@ -39,7 +39,7 @@ constexpr std::array kClusterChecks = {
           .urgent = [](const Fact&) { return std::optional(Urgency::now); },
           .says = "{text}: no member can hold the leader lock until a majority of etcd members are running and can "
                   "reach each other",
-          .mend = "{mend}"},
+          .fix = "{fix}"},
     Check{.name = "failure",
           .asks = kProblems,
           // The operator decides when to give up the way back from an upgrade.
@@ -49,13 +49,13 @@ constexpr std::array kClusterChecks = {
                                         : std::nullopt;
               },
           .says = "{text}",
-          .mend = "{remedy}"},
+          .fix = "{remedy}"},
     Check{
         .name = "connect",
         .asks = kUnchecked,
         .urgent = [](const Fact& fact) { return fact.is("refused", "t") ? std::optional(Urgency::now) : std::nullopt; },
         .says = "{member} does not accept new connections: {text}",
-        .mend = "{remedy}"},
+        .fix = "{remedy}"},
     Check{.name = "unchecked",
           .asks = kUnchecked,
           .urgent =
@@ -64,30 +64,30 @@ constexpr std::array kClusterChecks = {
                 return fact.is("refused", "t") ? std::nullopt : std::optional(urgency);
               },
           .says = "the checks of PostgreSQL on {member} could not run: {text}",
-          .mend = "{remedy}"},
+          .fix = "{remedy}"},
     Check{
         .name = "leader",
         .asks = kProblems,
         .urgent =
             [](const Fact& fact) { return fact.is("text", "no leader") ? std::optional(Urgency::now) : std::nullopt; },
         .says = "no leader: writes are unavailable",
-        .mend = "pgdba cluster recover --dry-run{flag}"},
+        .fix = "pgdba cluster recover --dry-run{flag}"},
     Check{.name = "down",
           .asks = kProblems,
           .urgent = [](const Fact& fact) { return is_down(fact) ? std::optional(Urgency::now) : std::nullopt; },
           .says = "{text}",
-          .mend = "{start}"},
+          .fix = "{start}"},
     Check{.name = "frozen",
           .asks = kProblems,
           .urgent =
               [](const Fact& fact) { return fact.is("state", "frozen") ? std::optional(Urgency::now) : std::nullopt; },
           .says = "{text}",
-          .mend = "pgdba thaw {part}{flag}"},
+          .fix = "pgdba thaw {part}{flag}"},
     Check{.name = "coming",
           .asks = kProblems,
           .urgent = [](const Fact& fact) { return on_its_way(fact) ? std::optional(Urgency::soon) : std::nullopt; },
           .says = "{text}: it cannot take over yet",
-          .mend = "{logs}"},
+          .fix = "{logs}"},
     Check{.name = "status",
           .asks = kProblems,
           .urgent =
@@ -98,22 +98,22 @@ constexpr std::array kClusterChecks = {
                            : std::optional(Urgency::now);
               },
           .says = "{text}",
-          .mend = "{logs}"},
+          .fix = "{logs}"},
     Check{.name = "commits",
           .asks = kFlow,
           .urgent = [](const Fact& fact) { return urgent_if_kind(fact, "commits"); },
           .says = "{text}",
-          .mend = "{logs}"},
+          .fix = "{logs}"},
     Check{.name = "stalled",
           .asks = kFlow,
           .urgent = [](const Fact& fact) { return urgent_if_kind(fact, "stalled"); },
           .says = "{text}",
-          .mend = "{logs}"},
+          .fix = "{logs}"},
     Check{.name = "sync",
           .asks = kFlow,
           .urgent = [](const Fact& fact) { return urgent_if_kind(fact, "sync"); },
           .says = "{text}",
-          .mend = "{logs}"},
+          .fix = "{logs}"},
     // For a leader that runs Patroni or an older pgdba.
     Check{.name = "sync",
           .asks = kCluster,
@@ -124,7 +124,7 @@ constexpr std::array kClusterChecks = {
                            : std::nullopt;
               },
           .says = "no synchronous standby: acknowledged writes are currently stored on one disk only",
-          .mend = "{logs}"},
+          .fix = "{logs}"},
     Check{.name = "lag",
           .asks = kMembers,
           .urgent =
@@ -135,14 +135,14 @@ constexpr std::array kClusterChecks = {
               },
           .says = "{member} is {lag_bytes:bytes} and {lag_seconds:time} behind: a failover to it must wait until it "
                   "catches up",
-          .mend = "{logs}"},
+          .fix = "{logs}"},
     Check{.name = "replay",
           .from = From::members,
           .asks = "SELECT 'WAL replay is paused' AS text WHERE CASE WHEN pg_is_in_recovery() THEN "
                   "pg_is_wal_replay_paused() END",
           .urgent = [](const Fact&) { return std::optional(Urgency::soon); },
           .says = "{text} on {member}: its queries return old data, and its WAL accumulates",
-          .mend = "{psql} -c 'select pg_wal_replay_resume()'",
+          .fix = "{psql} -c 'select pg_wal_replay_resume()'",
           .subject = "text"},
     Check{.name = "restart",
           .asks = kMembers,
@@ -151,25 +151,25 @@ constexpr std::array kClusterChecks = {
                 return fact.text("waits_for").empty() ? std::nullopt : std::optional(Urgency::soon);
               },
           .says = "{member} must be restarted to apply these settings: {waits_for}",
-          .mend = "pgdba cluster restart --pending{flag}",
+          .fix = "pgdba cluster restart --pending{flag}",
           .in_status = InStatus::shown},
     Check{
         .name = "pause",
         .asks = kCluster,
         .urgent = [](const Fact& fact) { return fact.is("paused", "t") ? std::optional(Urgency::soon) : std::nullopt; },
         .says = "the cluster is paused: automatic failover is disabled",
-        .mend = "pgdba cluster resume{flag}",
+        .fix = "pgdba cluster resume{flag}",
         .in_status = InStatus::shown},
     Check{.name = "warning",
           .asks = kWarnings,
           .urgent = [](const Fact& fact) { return names_command(fact) ? std::nullopt : std::optional(Urgency::soon); },
           .says = "{text}",
-          .mend = "{logs}"},
+          .fix = "{logs}"},
     Check{.name = "warning",
           .asks = kWarnings,
           .urgent = [](const Fact& fact) { return names_command(fact) ? std::optional(Urgency::soon) : std::nullopt; },
           .says = "{text}",
-          .mend = ""},
+          .fix = ""},
     Check{.name = "asynchronous",
           .asks = kCluster,
           .urgent =
@@ -178,7 +178,7 @@ constexpr std::array kClusterChecks = {
                                                                           : std::nullopt;
               },
           .says = "replication is asynchronous: the most recent writes can be lost if the primary fails",
-          .mend = "pgdba cluster config set synchronous_mode=quorum{flag}"},
+          .fix = "pgdba cluster config set synchronous_mode=quorum{flag}"},
     Check{.name = "failure-timeout",
           .asks = kCluster,
           .urgent =
@@ -188,7 +188,7 @@ constexpr std::array kClusterChecks = {
               },
           .says = "failure_timeout is not set: a lost primary server stops writes for ttl, and an etcd outage stops "
                   "them until it ends",
-          .mend = "pgdba cluster config set failure_timeout=1.5{flag}"},
+          .fix = "pgdba cluster config set failure_timeout=1.5{flag}"},
 };
 
 }  // namespace

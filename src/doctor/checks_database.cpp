@@ -34,7 +34,7 @@ constexpr std::array kDatabaseChecks = {
               },
           .says = "{datname} has used {ids:number} of 2147483648 transaction IDs since it was last frozen; writes fail "
                   "at the limit",
-          .mend = "{psql} -d {datname:shell} -c vacuum"},
+          .fix = "{psql} -d {datname:shell} -c vacuum"},
     Check{.name = "connections",
           .from = From::members,
           .asks = "SELECT count(*) AS used, current_setting('max_connections')::int AS most, 100 * count(*) / "
@@ -47,8 +47,8 @@ constexpr std::array kDatabaseChecks = {
                                                    : std::nullopt;
               },
           .says = "{used} of {most} connections on {member} are in use; connecting through the pooler requires fewer",
-          .mend = "{psql} -c 'select usename, application_name, state, count(*) from pg_stat_activity group by 1, 2, 3 "
-                  "order by 4 desc'"},
+          .fix = "{psql} -c 'select usename, application_name, state, count(*) from pg_stat_activity group by 1, 2, 3 "
+                 "order by 4 desc'"},
     Check{.name = "transaction",
           .from = From::members,
           .asks = "SELECT pid, usename, datname, state, extract(epoch FROM clock_timestamp() - xact_start) AS age FROM "
@@ -58,7 +58,7 @@ constexpr std::array kDatabaseChecks = {
           .urgent = by_age,
           .says = "a transaction of {usename} in {datname} on {member} is {age:time} old ({state}): VACUUM cannot "
                   "remove rows deleted or updated since it began",
-          .mend = "{psql} -c 'select pg_terminate_backend({pid})'"},
+          .fix = "{psql} -c 'select pg_terminate_backend({pid})'"},
     Check{.name = "prepared",
           .from = From::primary,
           .asks = "SELECT database, owner, extract(epoch FROM clock_timestamp() - prepared) AS age, 'rollback prepared "
@@ -67,14 +67,14 @@ constexpr std::array kDatabaseChecks = {
           .urgent = by_age,
           .says = "a prepared transaction of {owner} in {database} has been pending for {age:time}: it holds its "
                   "locks, even across a restart",
-          .mend = "{psql} -d {database:shell} -c {statement:shell}"},
+          .fix = "{psql} -d {database:shell} -c {statement:shell}"},
     Check{.name = "external writes",
           .asks = kExternalWrites,
           .urgent =
               [](const Fact& fact) { return fact.is("databases", "") ? std::nullopt : std::optional(Urgency::advice); },
           .says =
               "transaction recovery is on, so writes to other systems can happen twice in these databases: {databases}",
-          .mend = "{remedy}"},
+          .fix = "{remedy}"},
 };
 
 }  // namespace

@@ -46,7 +46,7 @@ constexpr std::array kMachineChecks = {
               },
           .says = "the clock of {member} differs by {ahead:time} from the others: timestamps in logs, rows and "
                   "certificates are wrong",
-          .mend = "sudo timedatectl set-ntp true"},
+          .fix = "sudo timedatectl set-ntp true"},
     Check{.name = "certificate",
           .asks = kCertificates,
           .urgent =
@@ -58,7 +58,7 @@ constexpr std::array kMachineChecks = {
               },
           .says = "the certificate of {member} expires in {days:number} days; TLS connections will then fail. It was "
                   "not renewed automatically; see the keeper's log for the reason",
-          .mend = "{logs}"},
+          .fix = "{logs}"},
     Check{.name = "certificate",
           .asks = kCertificates,
           .urgent =
@@ -68,7 +68,7 @@ constexpr std::array kMachineChecks = {
               },
           .says = "the cluster's certificate authority expires in {days:number} days; all certificates will then be "
                   "invalid. It was not renewed automatically; see the keeper's log for the reason",
-          .mend = "{logs}"},
+          .fix = "{logs}"},
     Check{
         .name = "memory",
         .from = From::members,
@@ -76,8 +76,7 @@ constexpr std::array kMachineChecks = {
         .urgent = [](const Fact& fact) { return too_many_buffers(fact) ? std::optional(Urgency::soon) : std::nullopt; },
         .says = "shared_buffers = {shared_buffers} is too large for {member}, whose host has {memory:bytes}: the OOM "
                 "killer may terminate PostgreSQL",
-        .mend =
-            "pgdba cluster config set postgresql.parameters.shared_buffers=VALUE{flag}   (a quarter of the memory)"},
+        .fix = "pgdba cluster config set postgresql.parameters.shared_buffers=VALUE{flag}   (a quarter of the memory)"},
     Check{.name = "memory",
           .from = From::members,
           .asks = kMachine,
@@ -88,7 +87,7 @@ constexpr std::array kMachineChecks = {
               },
           .says = "{max_connections} connections with work_mem = {work_mem} may need more than the {memory:bytes} of "
                   "memory on {member}'s host; the pooler serves the same clients with fewer connections",
-          .mend = "pgdba cluster config set postgresql.parameters.max_connections=100{flag}"},
+          .fix = "pgdba cluster config set postgresql.parameters.max_connections=100{flag}"},
     Check{.name = "memory",
           .from = From::members,
           .asks = kMachine,
@@ -99,7 +98,7 @@ constexpr std::array kMachineChecks = {
                                                                            : std::nullopt;
               },
           .says = "shared_buffers on {member} has the default of 128MB, although its host has {memory:bytes} of memory",
-          .mend = "pgdba cluster config tune{flag}"},
+          .fix = "pgdba cluster config tune{flag}"},
     Check{.name = "processors",
           .from = From::members,
           .asks = kMachine,
@@ -111,7 +110,7 @@ constexpr std::array kMachineChecks = {
               },
           .says = "max_connections = {max_connections} is high for the {processors} processors of {member}: that many "
                   "active sessions slow each other down; the pooler queues them instead",
-          .mend = "pgdba cluster config set postgresql.parameters.max_connections=200{flag}"},
+          .fix = "pgdba cluster config set postgresql.parameters.max_connections=200{flag}"},
     Check{.name = "etcd",
           .asks = kEtcd,
           .urgent =
@@ -119,7 +118,7 @@ constexpr std::array kMachineChecks = {
                 return fact.text("text").starts_with("etcd is full") ? std::optional(Urgency::now) : std::nullopt;
               },
           .says = "{text}",
-          .mend = ""},
+          .fix = ""},
     Check{.name = "etcd",
           .asks = kEtcd,
           .urgent =
@@ -127,13 +126,13 @@ constexpr std::array kMachineChecks = {
                 return fact.text("text").starts_with("etcd is full") ? std::nullopt : std::optional(Urgency::advice);
               },
           .says = "{text}",
-          .mend = "apt-cache policy etcd-server   (check for a newer version; see docs/etcd.md)"},
+          .fix = "apt-cache policy etcd-server   (check for a newer version; see docs/etcd.md)"},
     Check{.name = "etcd",
           .asks = kEtcdAccess,
           .urgent =
               [](const Fact& fact) { return std::optional(fact.is("urgent", "t") ? Urgency::soon : Urgency::advice); },
           .says = "{text}",
-          .mend = "{remedy}"},
+          .fix = "{remedy}"},
     Check{.name = "version",
           .asks = kCluster,
           .urgent =
@@ -141,7 +140,7 @@ constexpr std::array kMachineChecks = {
                 return fact.text("programs").empty() ? std::nullopt : std::optional(Urgency::advice);
               },
           .says = "members run different versions of pgdba: {programs}",
-          .mend = "pgdba --version   (on each member; see docs/update.md)"},
+          .fix = "pgdba --version   (on each member; see docs/update.md)"},
     Check{.name = "version",
           .asks = kCluster,
           .urgent =
@@ -149,7 +148,7 @@ constexpr std::array kMachineChecks = {
                 return fact.text("servers").empty() ? std::nullopt : std::optional(Urgency::advice);
               },
           .says = "members run different versions of PostgreSQL: {servers}",
-          .mend = "sudo apt-get install --only-upgrade postgresql   (replicas first, then pgdba cluster switchover)"},
+          .fix = "sudo apt-get install --only-upgrade postgresql   (replicas first, then pgdba cluster switchover)"},
     // Five years after its release the last fixes of a major version come out.
     Check{.name = "version",
           .from = From::primary,
@@ -159,7 +158,7 @@ constexpr std::array kMachineChecks = {
                   "WHERE major = current_setting('server_version_num')::int / 10000 AND ends < current_date",
           .urgent = [](const Fact&) { return std::optional(Urgency::advice); },
           .says = "PostgreSQL {major} reached end of life on {ends} and receives no bug or security fixes",
-          .mend = "apt-cache search '^postgresql-[0-9]+$'"},
+          .fix = "apt-cache search '^postgresql-[0-9]+$'"},
 };
 
 }  // namespace

@@ -52,7 +52,7 @@ constexpr std::array kSettingsChecks = {
                                                                                       : std::nullopt;
               },
           .says = "synchronous_commit is {setting} {origin}: a crash or failover can lose acknowledged commits",
-          .mend = "{reset}"},
+          .fix = "{reset}"},
     Check{.name = "durability",
           .from = From::members,
           .asks = kDurability,
@@ -62,27 +62,27 @@ constexpr std::array kSettingsChecks = {
                                                                                        : std::nullopt;
               },
           .says = "{name} is off {origin}: a power failure can corrupt the data",
-          .mend = "{reset}"},
+          .fix = "{reset}"},
     Check{
         .name = "commit override",
         .from = From::primary,
         .asks = kCommitOverrides,
         .urgent = [](const Fact& fact) { return weakens_commits(fact) ? std::optional(Urgency::soon) : std::nullopt; },
         .says = "synchronous_commit is {setting} for {scope}: a crash or failover can lose those commits",
-        .mend = "{psql} -c {statement:shell}"},
+        .fix = "{psql} -c {statement:shell}"},
     Check{.name = "read-only",
           .from = From::members,
           .asks = kReadOnlyDefault,
           .urgent = [](const Fact& fact) { return is_switched_off(fact) ? std::nullopt : std::optional(Urgency::now); },
           .says = "{name} is on {origin}: a primary with this setting rejects writes by default",
-          .mend = "{reset}",
+          .fix = "{reset}",
           .subject = "name"},
     Check{.name = "no effect",
           .asks = kIneffective,
           .urgent =
               [](const Fact& fact) { return std::optional(fact.is("mistake", "t") ? Urgency::soon : Urgency::advice); },
           .says = "{text}",
-          .mend = "pgdba cluster config set {removal:shell}{flag}"},
+          .fix = "pgdba cluster config set {removal:shell}{flag}"},
     Check{.name = "access rules",
           .asks = kAccess,
           .urgent =
@@ -90,14 +90,14 @@ constexpr std::array kSettingsChecks = {
                 return fact.is("inactive_rules", "") ? std::nullopt : std::optional(Urgency::soon);
               },
           .says = "the stored postgresql.pg_hba has no effect until it is set again; review its rules first",
-          .mend = "pgdba cluster config set {inactive_rules:shell}{flag}"},
+          .fix = "pgdba cluster config set {inactive_rules:shell}{flag}"},
     Check{
         .name = "client TLS",
         .asks = kAccess,
         .urgent =
             [](const Fact& fact) { return fact.is("tls_unset", "t") ? std::optional(Urgency::advice) : std::nullopt; },
         .says = "the cluster does not require TLS when the superuser connects to a pooler from another machine",
-        .mend = "pgdba cluster config set pgdba_access.require_tls=superuser{flag}"},
+        .fix = "pgdba cluster config set pgdba_access.require_tls=superuser{flag}"},
 };
 
 }  // namespace

@@ -46,13 +46,13 @@ constexpr std::array kStorageChecks = {
           .asks = kDisks,
           .urgent = disk_urgency,
           .says = "the disk of {place} has {free:bytes} of {total:bytes} left; PostgreSQL stops when it is full",
-          .mend = "sudo du -xh --max-depth=3 {place:shell} | sort -h | tail"},
+          .fix = "sudo du -xh --max-depth=3 {place:shell} | sort -h | tail"},
     Check{.name = "disk",
           .asks = kFarDisks,
           .urgent = disk_urgency,
           .says =
               "the disk of {member} ({place}) has {free:bytes} of {total:bytes} left; PostgreSQL stops when it is full",
-          .mend = "{look}"},
+          .fix = "{look}"},
     Check{
         .name = "damage",
         .from = From::members,
@@ -60,7 +60,7 @@ constexpr std::array kStorageChecks = {
         .urgent = [](const Fact& fact) { return fact.is("replica", "t") ? std::optional(Urgency::now) : std::nullopt; },
         .says = "{checksum_failures} pages of {datname} were read with an invalid checksum on {member}: its disk or "
                 "memory is corrupting data",
-        .mend = "pgdba cluster reinit {member}{flag}"},
+        .fix = "pgdba cluster reinit {member}{flag}"},
     Check{
         .name = "damage",
         .from = From::members,
@@ -68,14 +68,14 @@ constexpr std::array kStorageChecks = {
         .urgent = [](const Fact& fact) { return fact.is("replica", "f") ? std::optional(Urgency::now) : std::nullopt; },
         .says = "{checksum_failures} pages of {datname} were read with an invalid checksum on the primary {member}: "
                 "switch over to another member, then reinitialize this one",
-        .mend = "pgdba cluster switchover{flag}"},
+        .fix = "pgdba cluster switchover{flag}"},
     Check{.name = "archive",
           .from = From::primary,
           .asks = kArchiver,
           .urgent = [](const Fact&) { return std::optional(Urgency::now); },
           .says = "archive_command fails for {last_failed_wal}: {waiting} WAL files are queued on disk, and no backup "
                   "can be recovered past that point",
-          .mend = "{logs}",
+          .fix = "{logs}",
           .subject = "last_failed_wal"},
     Check{.name = "slot",
           .from = From::members,
@@ -88,7 +88,7 @@ constexpr std::array kStorageChecks = {
               },
           .says = "replication slot {slot_name} is inactive and retains {held:bytes} of WAL on {member}; drop it if it "
                   "is no longer needed",
-          .mend = "{drop}",
+          .fix = "{drop}",
           .subject = "slot_name"},
     Check{.name = "slot",
           .from = From::members,
@@ -99,7 +99,7 @@ constexpr std::array kStorageChecks = {
                                                                                           : std::nullopt;
               },
           .says = "{member} retains {held:bytes} of WAL for {reader}, which is not connected",
-          .mend = "pgdba status{flag}",
+          .fix = "pgdba status{flag}",
           .subject = "slot_name"},
     Check{
         .name = "slot",
@@ -111,7 +111,7 @@ constexpr std::array kStorageChecks = {
                                                                             : std::nullopt;
             },
         .says = "the consumer of replication slot {slot_name} is lagging: {member} retains {held:bytes} of WAL for it",
-        .mend = "{psql} -c 'select * from pg_stat_replication'",
+        .fix = "{psql} -c 'select * from pg_stat_replication'",
         .subject = "slot_name"},
     Check{.name = "slot",
           .from = From::members,
@@ -123,14 +123,14 @@ constexpr std::array kStorageChecks = {
               },
           .says = "WAL required by replication slot {slot_name} has been removed from {member}: its consumer must be "
                   "reinitialized with a new slot",
-          .mend = "{psql} -c \"select pg_drop_replication_slot('{slot_name}')\"",
+          .fix = "{psql} -c \"select pg_drop_replication_slot('{slot_name}')\"",
           .subject = "slot_name"},
     Check{.name = "first backup",
           .asks = kBackups,
           .urgent =
               [](const Fact& fact) { return fact.is("completed", "f") ? std::optional(Urgency::now) : std::nullopt; },
           .says = "backups are enabled, but none has completed: nothing can be restored",
-          .mend = "pgdba backup{flag}",
+          .fix = "pgdba backup{flag}",
           .in_status = InStatus::warning},
     Check{.name = "old backup",
           .asks = kBackups,
@@ -140,19 +140,19 @@ constexpr std::array kStorageChecks = {
                                                                              : std::nullopt;
               },
           .says = "no backup has been taken for {age:time}",
-          .mend = "pgdba backup{flag}"},
+          .fix = "pgdba backup{flag}"},
     Check{.name = "no backup",
           .asks = kBackups,
           .urgent =
               [](const Fact& fact) { return fact.is("archives", "f") ? std::optional(Urgency::advice) : std::nullopt; },
           .says = "backups are not configured; replication is not a backup",
-          .mend = "pgdba backup enable{flag} --repo DIR"},
+          .fix = "pgdba backup enable{flag} --repo DIR"},
     Check{.name = "drill",
           .asks = kBackups,
           .urgent =
               [](const Fact& fact) { return fact.is("drilled", "f") ? std::optional(Urgency::advice) : std::nullopt; },
           .says = "no restore test has been run on the backups yet",
-          .mend = "pgdba backup drill{flag}"},
+          .fix = "pgdba backup drill{flag}"},
     Check{.name = "checksums",
           .from = From::primary,
           .asks = "SELECT current_setting('data_checksums') AS data_checksums",
@@ -162,7 +162,7 @@ constexpr std::array kStorageChecks = {
               },
           .says = "data checksums are disabled, so corrupted pages go undetected. Stop all members cleanly, then run "
                   "this on each",
-          .mend = "pg_checksums --enable --pgdata DATA_DIRECTORY"},
+          .fix = "pg_checksums --enable --pgdata DATA_DIRECTORY"},
 };
 
 }  // namespace

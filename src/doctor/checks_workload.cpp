@@ -45,7 +45,7 @@ constexpr std::array kWorkloadChecks = {
             [](const Fact& fact) { return fact.is("kind", "client backend") ? lock_wait_urgency(fact) : std::nullopt; },
         .says = "process {pid} of {usename} in {datname} on {member} ({state}) has blocked {sessions} for up to "
                 "{age:time}; see `pgdba top{flag}` before you terminate it",
-        .mend = "{psql} -c 'select pg_terminate_backend({pid})'"},
+        .fix = "{psql} -c 'select pg_terminate_backend({pid})'"},
     Check{
         .name = "locks",
         .from = From::members,
@@ -53,13 +53,13 @@ constexpr std::array kWorkloadChecks = {
         .urgent =
             [](const Fact& fact) { return fact.is("kind", "client backend") ? std::nullopt : lock_wait_urgency(fact); },
         .says = "a lock on {member} ({kind}) has blocked {sessions} for up to {age:time}",
-        .mend = "pgdba top --once{flag}"},
+        .fix = "pgdba top --once{flag}"},
     Check{.name = "dead rows",
           .asks = kDeadRows,
           .urgent = dead_row_urgency,
           .says = "table {table} in {database} has {dead:number} dead rows ({percent}%), which slow down its scans; "
                   "autovacuum is {autovacuum} for it",
-          .mend = "{psql} -d {database:shell} -c {statement:shell}"},
+          .fix = "{psql} -d {database:shell} -c {statement:shell}"},
 };
 
 }  // namespace

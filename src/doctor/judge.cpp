@@ -37,7 +37,7 @@ std::string shown(const Fact& fact, std::string_view name, std::string_view as) 
 }
 
 Finding finding_of(const Check& check, const Fact& fact, Urgency urgency) {
-  return {urgency, std::string(check.name), fact.member, fill(check.says, fact), fill(check.mend, fact)};
+  return {urgency, std::string(check.name), fact.member, fill(check.says, fact), fill(check.fix, fact)};
 }
 
 struct Found {

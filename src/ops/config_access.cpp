@@ -36,9 +36,9 @@ struct AccessSupport {
   std::vector<std::string> outdated;  // the members and poolers that do not know pgdba_access
 };
 
-Outcome<AccessSupport> query_access_support(ClusterAction& action, const Sight& sight) {
+Outcome<AccessSupport> query_access_support(ClusterAction& action, const Sight& cluster) {
   AccessSupport out;
-  for (const MemberSight& member : sight.members) {
+  for (const MemberSight& member : cluster.members) {
     if (!member.status) continue;
     auto status = fetch_access_status(action, member);
     if (!status) return tl::unexpected(status.error());
@@ -57,11 +57,11 @@ Outcome<AccessSupport> query_access_support(ClusterAction& action, const Sight& 
 }
 
 // The running members and the poolers that are behind the stored configuration.
-std::vector<std::string> behind_stored_config(const Sight& sight, const AccessSupport& support) {
+std::vector<std::string> behind_stored_config(const Sight& cluster, const AccessSupport& support) {
   if (support.status.is_null()) return {};
   const int64_t stored = support.status.integer("config_revision", INT64_MAX);
   std::vector<std::string> out;
-  for (const MemberSight& member : sight.members) {
+  for (const MemberSight& member : cluster.members) {
     if (!member.status || std::ranges::count(support.outdated, member.name) > 0) continue;
     if (member.status->state == model::PgState::running && member.status->pgdba->config_revision < stored)
       out.push_back(member.name);
@@ -125,26 +125,26 @@ Outcome<std::string> prepare_access_patch(ClusterAction& action, const std::stri
 Outcome<void> await_access_rules(ClusterAction& action) {
   Outcome<AccessSupport> support;
   std::vector<std::string> behind;
-  const auto applied = [&](const Sight& sight) {
+  const auto applied = [&](const Sight& cluster) {
     // A member that is slow to respond is still waited for.
     behind.clear();
     for (const MemberSight& member : action.before.members) {
-      const MemberSight* now = sight.find(member.name);
+      const MemberSight* now = cluster.find(member.name);
       if (member.status && (now == nullptr || !now->status)) behind.push_back(member.name);
     }
     if (!behind.empty()) return false;
-    support = query_access_support(action, sight);
-    behind = support ? behind_stored_config(sight, *support) : sight.names();
+    support = query_access_support(action, cluster);
+    behind = support ? behind_stored_config(cluster, *support) : cluster.names();
     return behind.empty();
   };
-  const auto sight = action.wait_until(applied, action.context.loop.after(kAccessApplyTimeout));
-  if (!sight) {
+  const auto cluster = action.wait_until(applied, action.context.loop.after(kAccessApplyTimeout));
+  if (!cluster) {
     return give_up(Exit::failed,
                    fmt::format("the configuration is stored, but {} did not apply it in time", join(behind, ", ")),
                    "pgdba doctor" + action.target.flag());
   }
   std::vector<std::string> unconfirmed = support->outdated;
-  for (const MemberSight& member : sight->members) {
+  for (const MemberSight& member : cluster->members) {
     if (!member.status || member.status->state != model::PgState::running) unconfirmed.push_back(member.name);
   }
   if (!unconfirmed.empty()) {
@@ -154,9 +154,9 @@ Outcome<void> await_access_rules(ClusterAction& action) {
   return {};
 }
 
-void access_facts(Rest& rest, const Sight& sight, const std::string& config, doctor::Fact row, doctor::Facts& facts) {
+void access_facts(Rest& rest, const Sight& cluster, const std::string& config, doctor::Fact row, doctor::Facts& facts) {
   const wire::JsonValue stored = json_or_null(config);
-  const MemberSight* leader = sight.leader_sight();
+  const MemberSight* leader = cluster.leader_sight();
   if (stored.is_null() || leader == nullptr || !leader->status || !leader->status->pgdba) return;
   const auto response =
       rest.call({.url = leader->endpoint + std::string(wire::kAccessStatus), .method = "POST"}, kAccessStatusTimeout);

@@ -19,6 +19,6 @@ Outcome<std::string> prepare_access_patch(ClusterAction& action, const std::stri
 Outcome<void> await_access_rules(ClusterAction& action);
 
 // Reports the settings that are off because the cluster predates them. `row` has the cluster's commands.
-void access_facts(Rest& rest, const Sight& sight, const std::string& config, doctor::Fact row, doctor::Facts& facts);
+void access_facts(Rest& rest, const Sight& status, const std::string& config, doctor::Fact row, doctor::Facts& facts);
 
 }  // namespace pgdba::ops

@@ -50,7 +50,7 @@ int64_t wal_disk_size(Rest& rest, const MemberSight& member) {
 }
 
 // Containers on one machine are reached at the same address, but advertise different ones and have their own limits.
-Result<deploy::Resources> measure_member(ClusterAction& action, const std::vector<deploy::Door>& connections,
+Result<deploy::Resources> measure_member(ClusterAction& action, const std::vector<deploy::ConnectionInfo>& connections,
                                          size_t index, const std::string& cgroups) {
   const Told result =
       ask_postgres(action.context.loop, {connections[index]}, {{system_files_query(cgroups)}}, kSurveyTimeout).at(0);
@@ -62,7 +62,7 @@ Result<deploy::Resources> measure_member(ClusterAction& action, const std::vecto
   if (machine.memory == 0) return fail(Errc::not_found, "could not read /proc/meminfo");
   const MemberSight& member = action.before.members[index];
   machine.disk = wal_disk_size(action.rest, member);
-  const auto address = [](const deploy::Door& connection) { return connection.target.host; };
+  const auto address = [](const deploy::ConnectionInfo& connection) { return connection.target.host; };
   deploy::Resources share = machine.shared_by(std::ranges::count(connections, address(connections[index]), address));
   share.limit_to(deploy::process_limits(files).shared_by(
       std::ranges::count(action.before.members, member.host, &MemberSight::host)));
@@ -72,7 +72,7 @@ Result<deploy::Resources> measure_member(ClusterAction& action, const std::vecto
 }  // namespace
 
 std::vector<MemberSurvey> survey_members(ClusterAction& action) {
-  std::vector<deploy::Door> connections;
+  std::vector<deploy::ConnectionInfo> connections;
   for (size_t i = 0; i < action.before.members.size(); ++i)
     connections.push_back(inspection_connection(*action.deployment, action.before, i));
   const auto results =

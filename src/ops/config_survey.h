@@ -15,7 +15,7 @@ struct ConfiguredSetting {
 };
 
 struct MemberSurvey {
-  deploy::Door connection;
+  deploy::ConnectionInfo connection;
   std::string problem;          // if set, the fields below are incomplete
   deploy::Resources resources;  // its share, if members run on one machine
   std::map<std::string, ConfiguredSetting> settings;

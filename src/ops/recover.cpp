@@ -25,7 +25,7 @@ Outcome<Sight> let_lead(ClusterAction& action, const Holder& leader, double time
     return give_up(done->status < 500 ? Exit::refused : Exit::failed, client::message_of(*done),
                    action.status_command());
   }
-  auto after = action.wait_until([](const Sight& sight) { return sight.leader && sight.leader_answers; }, deadline);
+  auto after = action.wait_until([](const Sight& status) { return status.leader && status.leader_answers; }, deadline);
   if (!after) {
     return give_up(Exit::timed_out,
                    fmt::format("promotion of {} was requested, but it is not the primary yet", leader.name),
@@ -55,12 +55,12 @@ Done nothing_to_recover(const ClusterAction& action, const std::string& leader, 
   return Exit::done;
 }
 
-std::string why_nobody_leads(Rest& rest, const Target& target, const Sight& sight, Duration patience) {
-  const std::string endpoint = client::best_endpoint(sight);
+std::string why_nobody_leads(Rest& rest, const Target& target, const Sight& status, Duration timeout) {
+  const std::string endpoint = client::best_endpoint(status);
   // No automatic election is expected during a pause, and the members' view is outdated while etcd is unreachable.
-  const bool etcd_away = sight.dcs_last_seen && rest.loop().wall_now() - *sight.dcs_last_seen > 30s;
-  if (sight.leader || sight.pause || etcd_away || endpoint.empty()) return {};
-  auto answer = rest.call({.url = endpoint + "/recovery"}, patience);
+  const bool etcd_away = status.dcs_last_seen && rest.loop().wall_now() - *status.dcs_last_seen > 30s;
+  if (status.leader || status.pause || etcd_away || endpoint.empty()) return {};
+  auto answer = rest.call({.url = endpoint + "/recovery"}, timeout);
   if (!answer || answer->status >= 300) return {};
   auto told = wire::parse_json_value(answer->body);
   return told ? why_none_leads(*told, target.flag()) : std::string();

@@ -25,6 +25,6 @@ Outcome<Sight> let_lead(ClusterAction& action, const Holder& leader, double time
 
 // For `status` without a leader: why there is no automatic election, and what to run. Empty if one is expected or the
 // reason is unknown.
-std::string why_nobody_leads(Rest& rest, const Target& target, const Sight& sight, Duration patience);
+std::string why_nobody_leads(Rest& rest, const Target& target, const Sight& status, Duration timeout);
 
 }  // namespace pgdba::ops

@@ -19,8 +19,8 @@ int64_t loaded_revision(const MemberSight& member) {
   return is_running(member) && member.status->pgdba ? member.status->pgdba->config_revision : 0;
 }
 
-bool all_need_restart(const Sight& sight) {
-  return std::ranges::all_of(sight.members, [](const MemberSight& member) {
+bool all_need_restart(const Sight& status) {
+  return std::ranges::all_of(status.members, [](const MemberSight& member) {
     return !is_running(member) || member.pending_restart.value_or(false);
   });
 }
@@ -48,12 +48,12 @@ std::vector<std::string> members_with_outdated_reports(const Sight& earlier, con
 std::vector<std::string> await_restart_reports(ClusterAction& action) {
   const Sight first = action.before;
   std::vector<std::string> outdated;
-  const auto all_current = [&](const Sight& sight) {
-    action.before = sight;
-    outdated = members_with_outdated_reports(first, sight);
+  const auto all_current = [&](const Sight& status) {
+    action.before = status;
+    outdated = members_with_outdated_reports(first, status);
     return outdated.empty();
   };
-  const auto complete = [&](const Sight& sight) { return all_current(sight) && all_need_restart(sight); };
+  const auto complete = [&](const Sight& status) { return all_current(status) && all_need_restart(status); };
   if (complete(first)) return {};
   action.progress().say("checking for pending restarts (up to 3 s)");
   if (action.wait_until(complete, action.context.loop.after(3s)) || outdated.empty()) return {};

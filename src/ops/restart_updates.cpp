@@ -12,8 +12,8 @@ namespace {
 
 constexpr Duration kProgramSurveyTimeout = 5s;
 
-void mark_outdated_members(const deploy::ProgramSurvey& survey, Sight& sight) {
-  for (MemberSight& member : sight.members) {
+void mark_outdated_members(const deploy::ProgramSurvey& survey, Sight& status) {
+  for (MemberSight& member : status.members) {
     const auto* entry = survey.find(member.name, "postgres");
     if (entry == nullptr || !entry->state.outdated || !member.status) continue;
     member.pending_restart = true;
@@ -24,10 +24,10 @@ void mark_outdated_members(const deploy::ProgramSurvey& survey, Sight& sight) {
 
 }  // namespace
 
-bool back_in(const Sight& sight, const std::string& name) {
-  const MemberSight* member = sight.find(name);
+bool back_in(const Sight& status, const std::string& name) {
+  const MemberSight* member = status.find(name);
   if (!member || !member->status) return false;
-  return sight.leader == name ? sight.leader_answers : member->replicates();
+  return status.leader == name ? status.leader_answers : member->replicates();
 }
 
 void mark_outdated_postgres(ClusterAction& action) {

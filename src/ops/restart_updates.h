@@ -12,7 +12,7 @@ struct RestartReport {
 };
 Done restart_with_report(Context& context, const MembersOptions& options, RestartReport& report);
 
-bool back_in(const Sight& sight, const std::string& name);
+bool back_in(const Sight& status, const std::string& name);
 
 // In action.before, marks the members whose PostgreSQL is outdated as having a pending restart.
 void mark_outdated_postgres(ClusterAction& action);

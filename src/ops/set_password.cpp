@@ -86,9 +86,10 @@ Done reload_agents(ClusterAction& action, const deploy::PasswordStore& store, co
       action.progress().warn(
           fmt::format("{} runs an older pgdba, which reads passwords only when its agent starts", member.name));
   }
-  const auto accepted = [&](const Sight& sight) {
-    return std::ranges::none_of(
-        sight.members, [&](const MemberSight& member) { return is_here(member) && reports_password_of(member, role); });
+  const auto accepted = [&](const Sight& status) {
+    return std::ranges::none_of(status.members, [&](const MemberSight& member) {
+      return is_here(member) && reports_password_of(member, role);
+    });
   };
   if (!action.wait_until(accepted, action.context.loop.after(30s)))
     return give_up(Exit::timed_out, "the password is stored, but a member still reports a failed login",

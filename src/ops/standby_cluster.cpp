@@ -32,10 +32,10 @@ std::string standby_section_error(const wire::JsonValue& before, const wire::Jso
   return {};
 }
 
-std::string own_member_error(const Sight& sight, const model::StandbyCluster& standby) {
+std::string own_member_error(const Sight& status, const model::StandbyCluster& standby) {
   for (const std::string& url : standby.conn_urls) {
     const auto address = wire::parse_conn_url(url);
-    for (const MemberSight& member : sight.members) {
+    for (const MemberSight& member : status.members) {
       if (address && member.host == address->host && member.port == address->port)
         return fmt::format("standby_cluster.host names {}, which is a member of this cluster", member.name);
     }
@@ -98,8 +98,8 @@ Outcome<RoleChange> check_role_change(const ClusterAction& action, const std::st
 Outcome<void> await_role_change(ClusterAction& action, RoleChange change) {
   if (change == RoleChange::none) return {};
   const bool demotion = change == RoleChange::demotion;
-  const auto changed = [&](const Sight& sight) {
-    return sight.standby_cluster() == demotion && (demotion || sight.leader_answers);
+  const auto changed = [&](const Sight& status) {
+    return status.standby_cluster() == demotion && (demotion || status.leader_answers);
   };
   const auto after = action.wait_until(changed, action.context.loop.after(kRoleChangeTimeout));
   if (!after) {

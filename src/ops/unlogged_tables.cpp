@@ -16,7 +16,7 @@ constexpr const char* kDatabasesQuery =
 constexpr const char* kUnloggedQuery =
     "SELECT oid::regclass AS name FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r' ORDER BY oid LIMIT 6";
 
-Result<std::vector<std::string>> find_unlogged_tables(ClusterAction& action, deploy::Door leader) {
+Result<std::vector<std::string>> find_unlogged_tables(ClusterAction& action, deploy::ConnectionInfo leader) {
   net::Loop& loop = action.context.loop;
   const BootTime deadline = loop.after(kUnloggedLookup);
   const auto names = [&](const char* sql) -> Result<std::vector<std::string>> {
@@ -44,10 +44,10 @@ Result<std::vector<std::string>> find_unlogged_tables(ClusterAction& action, dep
 }  // namespace
 
 void warn_of_unlogged_tables(ClusterAction& action) {
-  const Sight& sight = action.before;
-  if (!sight.leader_answers || sight.standby_cluster()) return;
-  const auto index = static_cast<size_t>(sight.leader_sight() - sight.members.data());
-  auto tables = find_unlogged_tables(action, inspection_connection(*action.deployment, sight, index));
+  const Sight& status = action.before;
+  if (!status.leader_answers || status.standby_cluster()) return;
+  const auto index = static_cast<size_t>(status.leader_sight() - status.members.data());
+  auto tables = find_unlogged_tables(action, inspection_connection(*action.deployment, status, index));
   if (!tables) return action.progress().say("unlogged tables will be emptied; could not check whether there are any");
   if (tables->empty()) return;
   const bool more = tables->size() > kUnloggedTablesShown;

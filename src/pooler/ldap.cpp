@@ -11,7 +11,7 @@ namespace pgdba::pooler {
 
 namespace {
 
-constexpr timeval kLdapPatience{.tv_sec = 5, .tv_usec = 0};  // for a connection, and for each answer
+constexpr timeval kLdapTimeout{.tv_sec = 5, .tv_usec = 0};  // for a connection, and for each answer
 
 // OpenLDAP's interface, as far as we use it: the same in all its releases, and its headers are in a package of their
 // own.
@@ -74,7 +74,7 @@ class LdapSession {
       return failed("initialization failed", code);
     constexpr int version = 3;
     const std::pair<int, const void*> settings[] = {
-        {kLdapProtocolVersion, &version}, {kAnswerTimeout, &kLdapPatience}, {kConnectTimeout, &kLdapPatience}};
+        {kLdapProtocolVersion, &version}, {kAnswerTimeout, &kLdapTimeout}, {kConnectTimeout, &kLdapTimeout}};
     for (const auto& [option, value] : settings) {
       if (int code = ldap_.set_option(handle_, option, value); code != 0)
         return failed("could not set an option", code);
@@ -97,7 +97,7 @@ class LdapSession {
     char* attributes[] = {none.data(), nullptr};
     void* found = nullptr;
     const int code = ldap_.search(handle_, options.base.c_str(), static_cast<int>(options.scope), filter.c_str(),
-                                  attributes, 0, nullptr, nullptr, &kLdapPatience, 2, &found);
+                                  attributes, 0, nullptr, nullptr, &kLdapTimeout, 2, &found);
     const int entries = code == 0 || found != nullptr ? ldap_.count(handle_, found) : 0;
     std::string name;
     if (entries == 1) {

@@ -9,7 +9,7 @@ namespace pgdba::pooler {
 
 namespace {
 
-constexpr int64_t kLogPatience = 20'000;  // microseconds: a full disk keeps no answer back for longer
+constexpr int64_t kLogTimeout = 20'000;  // microseconds: a full disk keeps no answer back for longer
 
 }  // namespace
 
@@ -38,7 +38,7 @@ void Worker::log_first(pool::Client& client) {
     return;
   }
   socket->held = true;
-  held_.push_back({socket, line, core_.now() + kLogPatience});
+  held_.push_back({socket, line, core_.now() + kLogTimeout});
 }
 
 void Worker::let_held_go(bool all) {

@@ -13,10 +13,10 @@ namespace pgdba::pooler {
 namespace {
 
 // Null: nobody listens in any of them.
-std::unique_ptr<Socket> connect_in(const std::vector<std::string>& folders, int port) {
-  for (const std::string& folder : folders) {
+std::unique_ptr<Socket> connect_in(const std::vector<std::string>& directories, int port) {
+  for (const std::string& directory : directories) {
     Address address;
-    if (!make_address(folder, port, address) || address.storage.ss_family != AF_UNIX) continue;
+    if (!make_address(directory, port, address) || address.storage.ss_family != AF_UNIX) continue;
     auto socket =
         std::make_unique<Socket>(Kind::server, ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
     if (::connect(socket->fd, reinterpret_cast<const sockaddr*>(&address.storage), address.size) == 0) return socket;
@@ -27,15 +27,16 @@ std::unique_ptr<Socket> connect_in(const std::vector<std::string>& folders, int 
 }  // namespace
 
 uint16_t Worker::connect_nearby(pool::Server& server) {
-  const auto& folders = directory_.loaded().config.settings.server_socket_dirs.names;
+  const auto& directories = directory_.loaded().config.settings.server_socket_dirs.names;
   Socket* tcp = socket_of(server);
   sockaddr_storage own{};
   socklen_t size = sizeof own;
-  if (folders.empty() || tcp->peer.size == 0 || ::getsockname(tcp->fd, reinterpret_cast<sockaddr*>(&own), &size) != 0)
+  if (directories.empty() || tcp->peer.size == 0 ||
+      ::getsockname(tcp->fd, reinterpret_cast<sockaddr*>(&own), &size) != 0)
     return 0;
   // To an address of its own a host speaks from that address, except within 127.0.0.0/8.
   if (ip_of(own) != tcp->peer && (tcp->peer.size != 4 || tcp->peer.bytes[0] != 127)) return 0;
-  Socket* socket = connect_in(folders, tcp->peer_port).release();
+  Socket* socket = connect_in(directories, tcp->peer_port).release();
   if (socket == nullptr) return 0;
   // Nothing of it is read any more, but it stays open.
   ::epoll_ctl(epoll_, EPOLL_CTL_DEL, tcp->fd, nullptr);

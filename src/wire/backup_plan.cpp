@@ -44,8 +44,8 @@ bool backup_is_due(const BackupPlan& plan, std::optional<WallTime> newest, WallT
   if (!plan.enabled || plan.every == 0s) return false;
   // The command that created the plan takes the first backup, unless it was killed.
   if (!newest) return now >= plan.since + 10min;
-  const WallTime last_moment = now - (now.time_since_epoch() - plan.at) % plan.every;
-  return std::max(*newest, plan.since) < last_moment;
+  const WallTime last_scheduled = now - (now.time_since_epoch() - plan.at) % plan.every;
+  return std::max(*newest, plan.since) < last_scheduled;
 }
 
 }  // namespace pgdba::wire

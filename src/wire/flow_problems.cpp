@@ -26,10 +26,10 @@ struct Stall {
 
 // The source sees a stall sooner, and also that of a member that reports nothing. It can keep the connection of a
 // member that has moved to another source, so it counts only if the member does not name a different one.
-Stall stall_of(const Sight& sight, const MemberSight& member) {
+Stall stall_of(const Sight& status, const MemberSight& member) {
   const DataFlow* own = member.flow();
   Stall out;
-  for (const MemberSight& reporter : sight.members) {
+  for (const MemberSight& reporter : status.members) {
     const DataFlow* flow = reporter.flow();
     if (flow == nullptr) continue;
     const bool itself = reporter.name == member.name;
@@ -58,39 +58,39 @@ void add_commit_problems(const MemberSight& primary, const DataFlow& flow, std::
 
 }  // namespace
 
-void mark_stalled_members(Sight& sight) {
-  for (MemberSight& member : sight.members) {
-    const Stall stall = stall_of(sight, member);
+void mark_stalled_members(Sight& status) {
+  for (MemberSight& member : status.members) {
+    const Stall stall = stall_of(status, member);
     if (!stall.measured) continue;
     member.stalled_seconds = seconds_of_ms(stall.ms);
     if (stall.ms > 0) member.lag_seconds = std::max(member.lag_seconds.value_or(0), seconds_of_ms(stall.ms));
   }
 }
 
-bool has_sync_candidate(const Sight& sight) {
-  return std::ranges::any_of(sight.members, [&](const MemberSight& member) {
-    if (sight.leader == member.name || !model::may_be_synchronous(member.tags)) return false;
-    const MemberSight* relay = sight.find(model::replicates_from(member.tags));
-    return relay == nullptr || relay->name == sight.leader || relay->name == member.name || !relay->replicates();
+bool has_sync_candidate(const Sight& status) {
+  return std::ranges::any_of(status.members, [&](const MemberSight& member) {
+    if (status.leader == member.name || !model::may_be_synchronous(member.tags)) return false;
+    const MemberSight* relay = status.find(model::replicates_from(member.tags));
+    return relay == nullptr || relay->name == status.leader || relay->name == member.name || !relay->replicates();
   });
 }
 
-std::vector<FlowProblem> find_flow_problems(const Sight& sight) {
+std::vector<FlowProblem> find_flow_problems(const Sight& status) {
   std::vector<FlowProblem> out;
-  if (const MemberSight* leader = sight.leader_sight(); leader != nullptr && leader->flow() != nullptr) {
+  if (const MemberSight* leader = status.leader_sight(); leader != nullptr && leader->flow() != nullptr) {
     const DataFlow& flow = *leader->flow();
     add_commit_problems(*leader, flow, out);
-    if (flow.no_sync_standby_ms >= kSyncStandbyDue.count() && has_sync_candidate(sight)) {
+    if (flow.no_sync_standby_ms >= kSyncStandbyDue.count() && has_sync_candidate(status)) {
       out.push_back({FlowProblem::Kind::sync, "",
                      flow.commits_alone
                          ? "no synchronous standby: acknowledged writes are currently stored on one disk only"
                          : "no synchronous standby: commits cannot be acknowledged"});
     }
   }
-  for (const MemberSight& member : sight.members) {
+  for (const MemberSight& member : status.members) {
     // Any other state is a problem already.
     if (!member.stalled() || member.state != "streaming") continue;
-    const Stall stall = stall_of(sight, member);
+    const Stall stall = stall_of(status, member);
     out.push_back({FlowProblem::Kind::stalled, member.name,
                    fmt::format("{} is stalled: it has flushed no WAL for {} although {} is ahead; check its disk, and "
                                "the network and MTU between them",

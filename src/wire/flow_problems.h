@@ -8,11 +8,11 @@
 namespace pgdba::wire {
 
 // Sets `stalled_seconds` of each member, and raises the `lag_seconds` of a stalled one to it.
-void mark_stalled_members(Sight& sight);
+void mark_stalled_members(Sight& status);
 
 // Whether the tags allow any member to be a synchronous standby, whatever its current state.
-bool has_sync_candidate(const Sight& sight);
+bool has_sync_candidate(const Sight& status);
 
-std::vector<FlowProblem> find_flow_problems(const Sight& sight);
+std::vector<FlowProblem> find_flow_problems(const Sight& status);
 
 }  // namespace pgdba::wire

@@ -35,79 +35,79 @@ std::string state_text(const NodeStatus& status) {
                                                       : std::string(model::to_string(*status.state));
 }
 
-void fill_from_report(MemberSight& sight, const MemberReport& report) {
-  sight.api_url = report.api_url;
-  sight.host = report.host;
-  sight.port = report.port;
-  sight.role = report.role;
-  sight.state = report.state;
-  sight.timeline = report.timeline;
-  sight.lsn = report.replay_lsn ? report.replay_lsn : report.lsn;
-  sight.received = report.receive_lsn;
-  sight.lag_bytes = report.replay_lag ? report.replay_lag : report.lag;
-  sight.pending_restart = report.pending_restart;
-  sight.tags = report.tags;
+void fill_from_report(MemberSight& member, const MemberReport& report) {
+  member.api_url = report.api_url;
+  member.host = report.host;
+  member.port = report.port;
+  member.role = report.role;
+  member.state = report.state;
+  member.timeline = report.timeline;
+  member.lsn = report.replay_lsn ? report.replay_lsn : report.lsn;
+  member.received = report.receive_lsn;
+  member.lag_bytes = report.replay_lag ? report.replay_lag : report.lag;
+  member.pending_restart = report.pending_restart;
+  member.tags = report.tags;
 }
 
-void fill_from_itself(MemberSight& sight, const NodeStatus& status) {
-  sight.state = state_text(status);
-  if (status.timeline) sight.timeline = status.timeline;
-  sight.lsn = status.primary   ? std::optional(status.primary->location)
-              : status.replica ? std::optional(status.replica->replayed)
-                               : std::nullopt;
-  sight.received = status.replica ? std::optional(status.replica->received) : std::nullopt;
-  sight.lag_bytes.reset();
-  sight.pending_restart = status.pending_restart;
-  sight.tags = status.tags;
-  if (!sight.role) sight.role = status.role == model::Role::primary ? "primary" : "replica";
+void fill_from_itself(MemberSight& member, const NodeStatus& status) {
+  member.state = state_text(status);
+  if (status.timeline) member.timeline = status.timeline;
+  member.lsn = status.primary   ? std::optional(status.primary->location)
+               : status.replica ? std::optional(status.replica->replayed)
+                                : std::nullopt;
+  member.received = status.replica ? std::optional(status.replica->received) : std::nullopt;
+  member.lag_bytes.reset();
+  member.pending_restart = status.pending_restart;
+  member.tags = status.tags;
+  if (!member.role) member.role = status.role == model::Role::primary ? "primary" : "replica";
   // The report follows the configuration, which is ahead of the server during a promotion or demotion.
-  if (sight.role == "leader" && status.role == model::Role::standby_leader) sight.role = "standby_leader";
-  if (sight.role == "standby_leader" &&
+  if (member.role == "leader" && status.role == model::Role::standby_leader) member.role = "standby_leader";
+  if (member.role == "standby_leader" &&
       (status.pgdba ? status.role != model::Role::standby_leader : runs_as_primary(status)))
-    sight.role = "leader";
-  if (status.sync_role == SyncRole::quorum_standby) sight.role = "quorum_standby";
-  if (status.sync_role == SyncRole::sync_standby) sight.role = "sync_standby";
+    member.role = "leader";
+  if (status.sync_role == SyncRole::quorum_standby) member.role = "quorum_standby";
+  if (status.sync_role == SyncRole::sync_standby) member.role = "sync_standby";
 }
 
-void judge_lag(MemberSight& sight, const MemberSight* leader, WallTime now) {
-  if (!sight.status || !sight.status->replica) return;
-  const auto& replica = *sight.status->replica;
+void judge_lag(MemberSight& member, const MemberSight* leader, WallTime now) {
+  if (!member.status || !member.status->replica) return;
+  const auto& replica = *member.status->replica;
   std::optional<Lsn> ahead = leader && leader->status && leader->status->primary
                                  ? std::optional(leader->status->primary->location)
                                  : std::nullopt;
   if (!ahead && leader && leader->role == "standby_leader") ahead = leader->received;
-  if (ahead) sight.lag_bytes = lag_bytes(*ahead, replica.replayed);
-  bool streams = sight.state == "streaming";
+  if (ahead) member.lag_bytes = lag_bytes(*ahead, replica.replayed);
+  bool streams = member.state == "streaming";
   bool nothing_left = (ahead && replica.replayed >= *ahead) || (streams && replica.replayed >= replica.received);
   if (nothing_left) {
-    sight.lag_seconds = 0;
+    member.lag_seconds = 0;
   } else if (replica.replayed_timestamp) {
-    sight.lag_seconds = std::max(0.0, std::chrono::duration<double>(now - *replica.replayed_timestamp).count());
+    member.lag_seconds = std::max(0.0, std::chrono::duration<double>(now - *replica.replayed_timestamp).count());
   }
 }
 
 // A Patroni member before 3.1 does not report that it streams; its leader does.
-void ask_leader_about(MemberSight& sight, const MemberSight* leader) {
-  if (sight.state != "running" || !sight.status || !sight.status->replica || !leader || !leader->status) return;
-  auto row = std::ranges::find(leader->status->replication, sight.name, &WalSender::application_name);
-  if (row != leader->status->replication.end() && row->state == "streaming") sight.state = "streaming";
+void ask_leader_about(MemberSight& member, const MemberSight* leader) {
+  if (member.state != "running" || !member.status || !member.status->replica || !leader || !leader->status) return;
+  auto row = std::ranges::find(leader->status->replication, member.name, &WalSender::application_name);
+  if (row != leader->status->replication.end() && row->state == "streaming") member.state = "streaming";
 }
 
-std::optional<std::string> sync_state_of(const MemberSight& sight) {
-  if (!sight.role) return std::nullopt;
-  if (*sight.role == "quorum_standby") return "quorum";
-  if (*sight.role == "sync_standby") return "sync";
-  if (*sight.role == "replica") return "async";
+std::optional<std::string> sync_state_of(const MemberSight& member) {
+  if (!member.role) return std::nullopt;
+  if (*member.role == "quorum_standby") return "quorum";
+  if (*member.role == "sync_standby") return "sync";
+  if (*member.role == "replica") return "async";
   return std::nullopt;
 }
 
 // History has a line for each promotion; on timeline 1 there was none, and this primary leads at least since its start.
-std::optional<WallTime> since(const Sight& sight) {
-  const MemberSight* leader = sight.leader_sight();
-  if (!leader || sight.standby_cluster()) return std::nullopt;
-  for (auto line = sight.history.rbegin(); line != sight.history.rend(); ++line) {
+std::optional<WallTime> since(const Sight& status) {
+  const MemberSight* leader = status.leader_sight();
+  if (!leader || status.standby_cluster()) return std::nullopt;
+  for (auto line = status.history.rbegin(); line != status.history.rend(); ++line) {
     if (line->new_leader.empty()) continue;
-    return line->new_leader == *sight.leader ? parse_utc(line->timestamp) : std::nullopt;
+    return line->new_leader == *status.leader ? parse_utc(line->timestamp) : std::nullopt;
   }
   return leader->status && leader->timeline == 1u ? leader->status->postmaster_start_time : std::nullopt;
 }
@@ -122,82 +122,83 @@ std::string outage_details(const MemberSight& member) {
   return fmt::format("{}{}{}", job, retrying ? "; previous attempt: " : ": ", own.failure);
 }
 
-void find_setting_problems(Sight& sight) {
-  for (const MemberSight& member : sight.members) {
+void find_setting_problems(Sight& status) {
+  for (const MemberSight& member : status.members) {
     if (!member.status || !member.status->pgdba) continue;
     const PgdbaStatus& own = *member.status->pgdba;
     if (own.bad_setting && own.failure.empty())
-      sight.problems.push_back(fmt::format("{} has an unusable setting: {}", member.name, own.bad_setting->text));
+      status.problems.push_back(fmt::format("{} has an unusable setting: {}", member.name, own.bad_setting->text));
   }
 }
 
-void find_standby_leader_problems(Sight& sight, const MemberSight& leader) {
+void find_standby_leader_problems(Sight& status, const MemberSight& leader) {
   // The member's own restore_command does not read the remote primary's archive.
   const bool own_archive = leader.status && leader.status->pgdba && leader.status->pgdba->remote_source.empty();
   const bool restores = leader.state == "in archive recovery" && !own_archive;
-  if (!sight.leader_answers) {
-    sight.problems.push_back(
+  if (!status.leader_answers) {
+    status.problems.push_back(
         fmt::format("the standby leader {} does not accept clients{}", leader.name, outage_details(leader)));
   } else if (leader.state != "streaming" && !restores) {
-    sight.problems.push_back(fmt::format("the standby leader {} receives no WAL from the remote primary", leader.name));
+    status.problems.push_back(
+        fmt::format("the standby leader {} receives no WAL from the remote primary", leader.name));
   }
 }
 
 // For a member that was not queried. The leader knows only of the standbys that stream from it.
-bool may_be_streaming(const Sight& sight, const MemberSight& member) {
-  const MemberSight* leader = sight.leader_sight();
-  if (leader == nullptr || !leader->status || !sight.leader_answers) return true;
+bool may_be_streaming(const Sight& status, const MemberSight& member) {
+  const MemberSight* leader = status.leader_sight();
+  if (leader == nullptr || !leader->status || !status.leader_answers) return true;
   if (model::is_nostream(member.tags)) return true;
-  const MemberSight* relay = sight.find(model::replicates_from(member.tags));
+  const MemberSight* relay = status.find(model::replicates_from(member.tags));
   if (relay != nullptr && relay != leader && relay != &member && member.state != "running") return true;
   return std::ranges::any_of(leader->status->replication, [&](const WalSender& sender) {
     return sender.application_name == member.name && sender.state == "streaming";
   });
 }
 
-void find_problems(Sight& sight) {
-  if (!sight.leader) sight.problems.emplace_back("no leader");
-  if (sight.standby_cluster() && sight.leader_sight()->status) {
-    find_standby_leader_problems(sight, *sight.leader_sight());
-  } else if (sight.leader && !sight.leader_answers) {
-    const MemberSight* leader = sight.leader_sight();
-    sight.problems.push_back(leader && !leader->endpoint.empty() && !leader->status
-                                 ? fmt::format("the leader {} is not responding", *sight.leader)
-                             : leader && leader->endpoint.empty()
-                                 ? fmt::format("the leader {} cannot be queried from this host", *sight.leader)
-                                 : fmt::format("the leader {} is not running as primary yet{}", *sight.leader,
-                                               leader ? outage_details(*leader) : ""));
+void find_problems(Sight& status) {
+  if (!status.leader) status.problems.emplace_back("no leader");
+  if (status.standby_cluster() && status.leader_sight()->status) {
+    find_standby_leader_problems(status, *status.leader_sight());
+  } else if (status.leader && !status.leader_answers) {
+    const MemberSight* leader = status.leader_sight();
+    status.problems.push_back(leader && !leader->endpoint.empty() && !leader->status
+                                  ? fmt::format("the leader {} is not responding", *status.leader)
+                              : leader && leader->endpoint.empty()
+                                  ? fmt::format("the leader {} cannot be queried from this host", *status.leader)
+                                  : fmt::format("the leader {} is not running as primary yet{}", *status.leader,
+                                                leader ? outage_details(*leader) : ""));
   }
-  std::optional<uint32_t> timeline = sight.leader_sight() ? sight.leader_sight()->timeline : std::nullopt;
+  std::optional<uint32_t> timeline = status.leader_sight() ? status.leader_sight()->timeline : std::nullopt;
   std::vector<std::string> primaries;
-  for (const MemberSight& member : sight.members) {
+  for (const MemberSight& member : status.members) {
     if (member.status && runs_as_primary(*member.status)) primaries.push_back(member.name);
-    if (sight.leader && member.name == *sight.leader) continue;
+    if (status.leader && member.name == *status.leader) continue;
     const bool runs = member.state == "running" || member.state == "in archive recovery";
     // A member's key still says "streaming" if its WAL receiver hangs after the leader has closed the connection.
-    const bool denied = !member.status && member.state == "streaming" && !may_be_streaming(sight, member);
-    bool streams = (member.replicates() && !denied) || (runs && !member.status && may_be_streaming(sight, member));
+    const bool denied = !member.status && member.state == "streaming" && !may_be_streaming(status, member);
+    bool streams = (member.replicates() && !denied) || (runs && !member.status && may_be_streaming(status, member));
     if (member.status && runs_as_primary(*member.status)) {
-      sight.problems.push_back(fmt::format("{} runs as primary without the leader lock", member.name));
+      status.problems.push_back(fmt::format("{} runs as primary without the leader lock", member.name));
     } else if ((runs || denied) && !streams) {
-      sight.problems.push_back(fmt::format("{} is running but not streaming", member.name));
+      status.problems.push_back(fmt::format("{} is running but not streaming", member.name));
     } else if (!streams) {
-      sight.problems.push_back(fmt::format("{} is {}{}", member.name, member.state, outage_details(member)));
+      status.problems.push_back(fmt::format("{} is {}{}", member.name, member.state, outage_details(member)));
     } else if (timeline && member.timeline && *member.timeline != *timeline && member.state != "in archive recovery") {
-      sight.problems.push_back(
+      status.problems.push_back(
           fmt::format("{} is on timeline {}, the leader on {}", member.name, *member.timeline, *timeline));
     }
   }
   if (primaries.size() > 1)
-    sight.problems.push_back("more than one member reports being primary: " + join(primaries, ", "));
+    status.problems.push_back("more than one member reports being primary: " + join(primaries, ", "));
 }
 
 // Roles are replicated, so members often report the same problem. It is listed once, after their names.
-void add_reported_problems(Sight& sight) {
+void add_reported_problems(Sight& status) {
   std::map<std::string, std::vector<std::string>> reporters;
-  for (const MemberSight& member : sight.members) {
+  for (const MemberSight& member : status.members) {
     if (!member.status || !member.status->pgdba) continue;
-    if (const MemberSight* leader = sight.leader_sight();
+    if (const MemberSight* leader = status.leader_sight();
         leader != nullptr && member.status->pgdba->cannot_reach_leader) {
       const std::string link =
           fmt::format("cannot connect to PostgreSQL on the leader {} ({}:{}); check the network and the firewall",
@@ -207,7 +208,7 @@ void add_reported_problems(Sight& sight) {
     for (const std::string& problem : member.status->pgdba->problems) reporters[problem].push_back(member.name);
   }
   for (const auto& [problem, names] : reporters)
-    sight.problems.push_back(fmt::format("{}: {}", join(names, ", "), problem));
+    status.problems.push_back(fmt::format("{}: {}", join(names, ", "), problem));
 }
 
 // Under the replica lease or in failsafe mode, a primary keeps serving although etcd does not confirm its lock.
@@ -243,24 +244,24 @@ void drop_removed_servers(Sight& out, std::map<std::string, MemberSight>& member
 // Lag and sync state of a member depend on what the leader says, so the leader is found first.
 void judge_members(Sight& out, std::map<std::string, MemberSight>& members, const ClusterReport* report, WallTime now) {
   const MemberSight* leader = nullptr;
-  for (auto& [name, sight] : members) {
+  for (auto& [name, status] : members) {
     bool in_report =
         report && std::ranges::any_of(report->members, [&](const MemberReport& m) { return m.name == name; });
-    if (!sight.status && !sight.endpoint.empty()) {
-      sight.state = in_report ? "unreachable" : "missing";
-    } else if (!sight.status && !in_report) {
-      sight.state = "missing";
+    if (!status.status && !status.endpoint.empty()) {
+      status.state = in_report ? "unreachable" : "missing";
+    } else if (!status.status && !in_report) {
+      status.state = "missing";
     }
-    if (out.leader == name) leader = &sight;
-    if (!out.leader && sight.role && (*sight.role == "leader" || *sight.role == "standby_leader"))
-      sight.role = "replica";
+    if (out.leader == name) leader = &status;
+    if (!out.leader && status.role && (*status.role == "leader" || *status.role == "standby_leader"))
+      status.role = "replica";
   }
   out.leader_answers = leader && leader->status && serves_as_leader(*leader->status);
-  for (auto& [name, sight] : members) {
-    ask_leader_about(sight, leader);
-    judge_lag(sight, leader, now);
-    sight.sync_state = sync_state_of(sight);
-    out.members.push_back(sight);
+  for (auto& [name, status] : members) {
+    ask_leader_about(status, leader);
+    judge_lag(status, leader, now);
+    status.sync_state = sync_state_of(status);
+    out.members.push_back(status);
   }
 }
 
@@ -331,20 +332,20 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
                     bool all_expected) {
   Sight out;
   std::map<std::string, MemberSight> members;
-  auto sight_of = [&](const std::string& name) -> MemberSight& {
-    MemberSight& sight = members[name];
-    sight.name = name;
-    return sight;
+  auto member_named = [&](const std::string& name) -> MemberSight& {
+    MemberSight& subject = members[name];
+    subject.name = name;
+    return subject;
   };
   for (const auto& member : expected) {
-    if (!member.name.empty()) sight_of(member.name).endpoint = member.endpoint;
+    if (!member.name.empty()) member_named(member.name).endpoint = member.endpoint;
   }
   const ClusterReport* report = best_report(answers);
   if (report) {
     out.scope = report->scope;
     out.pause = report->pause;
     out.scheduled_switchover = report->scheduled_switchover;
-    for (const MemberReport& member : report->members) fill_from_report(sight_of(member.name), member);
+    for (const MemberReport& member : report->members) fill_from_report(member_named(member.name), member);
     if (const MemberReport* leader = report->leader()) out.leader = leader->name;
   }
   bool all_unlocked = true;
@@ -356,10 +357,10 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
     all_unlocked = all_unlocked && status.cluster_unlocked;
     const std::string& name = status.name.empty() ? answer.asked.name : status.name;
     if (name.empty()) continue;
-    MemberSight& sight = sight_of(name);
-    sight.endpoint = answer.asked.endpoint;
-    sight.status = status;
-    fill_from_itself(sight, status);
+    MemberSight& subject = member_named(name);
+    subject.endpoint = answer.asked.endpoint;
+    subject.status = status;
+    fill_from_itself(subject, status);
     if (out.scope.empty()) out.scope = status.scope;
     if (out.system_identifier.empty()) out.system_identifier = status.system_identifier;
     out.pause = out.pause || status.pause;

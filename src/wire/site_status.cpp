@@ -6,10 +6,10 @@
 
 namespace pgdba::wire {
 
-JsonValue site_status_of(const Sight& sight) {
+JsonValue site_status_of(const Sight& status) {
   JsonValue out;
-  for (const MemberSight& member : sight.members) {
-    if (member.status && member.status->pgdba && (out.is_null() || sight.leader == member.name))
+  for (const MemberSight& member : status.members) {
+    if (member.status && member.status->pgdba && (out.is_null() || status.leader == member.name))
       out = parse_json_value(member.status->pgdba->site).value_or(JsonValue());
   }
   return out;

@@ -6,7 +6,7 @@
 
 namespace pgdba::wire {
 
-JsonValue site_status_of(const Sight& sight);  // preferably the leader's; null if there is no second site
+JsonValue site_status_of(const Sight& status);  // preferably the leader's; null if there is no second site
 std::string site_status_line(const JsonValue& site);
 
 }  // namespace pgdba::wire

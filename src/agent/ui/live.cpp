@@ -11,10 +11,10 @@ namespace pgdba::agent::ui {
 namespace {
 
 constexpr Duration kEvery = 1s;
-constexpr Duration kEtcdEvery = 4s;    // asking it costs each of its members a request
-constexpr Duration kPatience = 900ms;  // with a member that is silent
-constexpr Duration kLate = 50ms;       // then the loop has better things to do
-constexpr Duration kRemembered = 1h;   // a member that is absent for longer is dropped
+constexpr Duration kEtcdEvery = 4s;         // asking it costs each of its members a request
+constexpr Duration kMemberTimeout = 900ms;  // with a member that is silent
+constexpr Duration kLate = 50ms;            // then the loop has better things to do
+constexpr Duration kRemembered = 1h;        // a member that is absent for longer is dropped
 
 }  // namespace
 
@@ -68,7 +68,7 @@ struct Drawing {
 };
 
 Task<void> ask_member(Shared state, std::string api_url, std::optional<wire::NodeStatus>& into) {
-  auto answer = co_await state->node.ask(std::move(api_url), state->loop.after(kPatience));
+  auto answer = co_await state->node.ask(std::move(api_url), state->loop.after(kMemberTimeout));
   if (answer) into = std::move(*answer);
 }
 
@@ -86,7 +86,7 @@ Task<void> ask_count(Shared state, const wire::AskedMember& member, wire::JsonVa
   }
   net::Request request;
   request.target = "/ui/transactions";
-  auto answer = co_await state->node.pass_on(member.endpoint, std::move(request), state->loop.after(kPatience));
+  auto answer = co_await state->node.pass_on(member.endpoint, std::move(request), state->loop.after(kMemberTimeout));
   if (!answer) co_return;
   if (auto told = wire::parse_json_value(answer->body); told && (*told)["count"].as_integer()) into = std::move(*told);
 }
@@ -133,8 +133,8 @@ Task<void> draw(Shared state) {
     answer.report = wire::make_cluster_report(*cluster, node.settings().scope);
     if (cluster->history) answer.history = cluster->history->value;
   }
-  const wire::Sight sight = wire::compose_sight(expected, answers, node.wall());
-  in.sight = &sight;
+  const wire::Sight status = wire::compose_sight(expected, answers, node.wall());
+  in.status = &status;
   in.cluster = cluster;
   in.stale = !node.cluster_fresh();
   in.etcd = state->etcd;

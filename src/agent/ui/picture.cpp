@@ -20,7 +20,7 @@ JsonValue texts(const std::vector<std::string>& all) {
   return out;
 }
 
-JsonValue member_of(const wire::Sight& sight, const wire::MemberSight& member) {
+JsonValue member_of(const wire::Sight& status, const wire::MemberSight& member) {
   JsonValue out;
   out.set("name", member.name)
       .set("host", or_null(member.host))
@@ -34,7 +34,7 @@ JsonValue member_of(const wire::Sight& sight, const wire::MemberSight& member) {
   out.set("stalled", member.stalled_seconds ? JsonValue(member.stalled()) : JsonValue());
   out.set("pending_restart", member.pending_restart).set("answers", member.status.has_value());
   if (member.status && member.status->pgdba) out.set("situation", or_null(member.status->pgdba->situation_name));
-  return out.set("follows", or_null(upstream_of(sight, member.name)));
+  return out.set("follows", or_null(upstream_of(status, member.name)));
 }
 
 JsonValue poolers_of(const model::ClusterView& cluster) {
@@ -59,8 +59,8 @@ JsonValue sync_of(const model::ClusterView& cluster) {
 }
 
 // With the names of the leader's GET /patroni; null: there are no backups.
-JsonValue backup_of(const wire::Sight& sight) {
-  const wire::MemberSight* leader = sight.leader_sight();
+JsonValue backup_of(const wire::Sight& status) {
+  const wire::MemberSight* leader = status.leader_sight();
   if (leader == nullptr || !leader->status) return {};
   auto told = wire::parse_json_value(wire::format_status_answer(*leader->status));
   return told ? (*told)["pgdba"]["backup"] : JsonValue();
@@ -68,7 +68,7 @@ JsonValue backup_of(const wire::Sight& sight) {
 
 // An old view of the lock does not identify the current leader, unless that member is known to accept clients.
 std::optional<std::string> leader_of(const PictureInput& in) {
-  return in.stale && !in.sight->leader_answers ? std::nullopt : in.sight->leader;
+  return in.stale && !in.status->leader_answers ? std::nullopt : in.status->leader;
 }
 
 JsonValue etcd_of(std::vector<dcs::MemberHealth> members) {
@@ -83,8 +83,8 @@ JsonValue etcd_of(std::vector<dcs::MemberHealth> members) {
 
 }  // namespace
 
-std::string upstream_of(const wire::Sight& sight, const std::string& member) {
-  for (const wire::MemberSight& sender : sight.members) {
+std::string upstream_of(const wire::Sight& status, const std::string& member) {
+  for (const wire::MemberSight& sender : status.members) {
     if (!sender.status || sender.name == member) continue;
     const bool feeds = std::ranges::any_of(sender.status->replication, [&](const wire::WalSender& row) {
       return row.application_name == member && row.state == "streaming";
@@ -95,20 +95,20 @@ std::string upstream_of(const wire::Sight& sight, const std::string& member) {
 }
 
 std::string picture(const PictureInput& in) {
-  const wire::Sight& sight = *in.sight;
+  const wire::Sight& status = *in.status;
   JsonValue out;
   out.set("at", to_ms(in.now.time_since_epoch()))
       .set("member", in.member)
       .set("login", in.login)
       .set("films", in.films);
-  out.set("scope", sight.scope).set("healthy", sight.healthy() && !in.stale).set("leader", leader_of(in));
-  out.set("serves", sight.leader_answers).set("stale", in.stale).set("backup", backup_of(sight));
-  if (sight.standby_cluster()) out.set("standby_cluster", JsonValue().set("source", or_null(sight.remote_source())));
-  out.set("leader_since", sight.leader_since ? JsonValue(format_utc(*sight.leader_since)) : JsonValue())
-      .set("pause", sight.pause);
+  out.set("scope", status.scope).set("healthy", status.healthy() && !in.stale).set("leader", leader_of(in));
+  out.set("serves", status.leader_answers).set("stale", in.stale).set("backup", backup_of(status));
+  if (status.standby_cluster()) out.set("standby_cluster", JsonValue().set("source", or_null(status.remote_source())));
+  out.set("leader_since", status.leader_since ? JsonValue(format_utc(*status.leader_since)) : JsonValue())
+      .set("pause", status.pause);
   JsonValue members = JsonValue::list();
-  for (const wire::MemberSight& member : sight.members) {
-    JsonValue item = member_of(sight, member);
+  for (const wire::MemberSight& member : status.members) {
+    JsonValue item = member_of(status, member);
     if (auto count = in.transactions.find(member.name); count != in.transactions.end())
       item.set("transactions", count->second);
     if (in.stale && member.name != leader_of(in))
@@ -116,13 +116,13 @@ std::string picture(const PictureInput& in) {
     if (in.stale && !member.status) item.set("lag_bytes", nullptr).set("timeline", nullptr);
     members.add(std::move(item));
   }
-  std::vector<std::string> problems = sight.problems;
+  std::vector<std::string> problems = status.problems;
   if (in.stale) std::erase(problems, "no leader");  // beyond the partition there may be one
-  std::vector<std::string> warnings = sight.warnings;
+  std::vector<std::string> warnings = status.warnings;
   std::erase_if(warnings, wire::is_etcd_version_note);
   out.set("members", std::move(members)).set("problems", texts(problems)).set("warnings", texts(warnings));
-  if (sight.scheduled_switchover && sight.scheduled_switchover->scheduled_at)
-    out.set("scheduled_switchover", format_utc(*sight.scheduled_switchover->scheduled_at));
+  if (status.scheduled_switchover && status.scheduled_switchover->scheduled_at)
+    out.set("scheduled_switchover", format_utc(*status.scheduled_switchover->scheduled_at));
   out.set("etcd", etcd_of(in.etcd));
   if (in.cluster != nullptr && !in.stale) out.set("sync", sync_of(*in.cluster)).set("poolers", poolers_of(*in.cluster));
   return wire::format_json_value(out, JsonStyle::compact);

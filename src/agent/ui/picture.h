@@ -14,7 +14,7 @@
 namespace pgdba::agent::ui {
 
 struct PictureInput {
-  const wire::Sight* sight = nullptr;           // never null
+  const wire::Sight* status = nullptr;          // never null
   const model::ClusterView* cluster = nullptr;  // nullptr: etcd was never read
   std::vector<dcs::MemberHealth> etcd;
   std::map<std::string, wire::JsonValue> transactions;  // by member, as Transactions::read() has them
@@ -27,6 +27,6 @@ struct PictureInput {
 std::string picture(const PictureInput& in);
 
 // The member's upstream server, according to the WAL senders. Empty if no responding member reports it.
-std::string upstream_of(const wire::Sight& sight, const std::string& member);
+std::string upstream_of(const wire::Sight& status, const std::string& member);
 
 }  // namespace pgdba::agent::ui

@@ -23,8 +23,8 @@ Target managed_target(const ClusterFile& cluster) {
 }
 
 // The process table knows why a member is silent.
-void explain_silence(Sight& sight, const MachineSight& machine) {
-  for (MemberSight& member : sight.members) {
+void explain_silence(Sight& status, const MachineSight& machine) {
+  for (MemberSight& member : status.members) {
     auto node = std::ranges::find(machine.nodes, member.name, &MachineSight::Part::name);
     if (node == machine.nodes.end() || member.status) continue;
     std::string before = member.state;
@@ -46,9 +46,9 @@ void explain_silence(Sight& sight, const MachineSight& machine) {
     }
     if (member.state == before) continue;
     // Whatever was wrong with it by what others still read about it.
-    std::erase_if(sight.problems,
+    std::erase_if(status.problems,
                   [&](const std::string& problem) { return problem.starts_with(member.name + " is "); });
-    sight.problems.push_back(fmt::format("{} is {}", member.name, member.state));
+    status.problems.push_back(fmt::format("{} is {}", member.name, member.state));
   }
 }
 
@@ -135,13 +135,13 @@ Outcome<Connections> LocalDeployment::connections() const {
   return out;
 }
 
-Door LocalDeployment::member_connection(const Sight& sight, size_t index) const {
-  const std::string& name = sight.members[index].name;
+ConnectionInfo LocalDeployment::member_connection(const Sight& status, size_t index) const {
+  const std::string& name = status.members[index].name;
   const auto* node = cluster_.find_node(name);
   if (!node) return {name, {}, {}, "the member was not created by `pgdba up`"};
-  const std::string command = sight.leader == name ? fmt::format("pgdba psql{} --", target().flag())
-                                                   : fmt::format("PGPASSFILE={} psql -h 127.0.0.1 -p {} -U postgres",
-                                                                 cluster_.passfile(), node->pg_port);
+  const std::string command = status.leader == name ? fmt::format("pgdba psql{} --", target().flag())
+                                                    : fmt::format("PGPASSFILE={} psql -h 127.0.0.1 -p {} -U postgres",
+                                                                  cluster_.passfile(), node->pg_port);
   return {name, superuser_at(cluster_, node->pg_port), command, {}};
 }
 

@@ -18,9 +18,9 @@ class LocalDeployment : public Deployment {
 
   Hints hints(const std::string& service) const override;
   LocalFiles files() const override;
-  Urls urls(const Sight& sight) const override;
+  Urls urls(const Sight& status) const override;
   Outcome<Connections> connections() const override;
-  Door member_connection(const Sight& sight, size_t index) const override;
+  ConnectionInfo member_connection(const Sight& status, size_t index) const override;
   BackupEnvironment backup_environment() const override;
 
  protected:

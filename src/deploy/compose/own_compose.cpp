@@ -15,11 +15,12 @@ std::string installed_compose_folder() {
   return os::absolute(program.substr(0, program.rfind('/')) + "/../share/pgdba/deployments/docker");
 }
 
-Outcome<std::string> own_compose_folder(const client::Registry& registry, const std::string& folder, bool look_only) {
+Outcome<std::string> own_compose_folder(const client::Registry& registry, const std::string& directory,
+                                        bool look_only) {
   const std::string installed = installed_compose_folder(), root = registry.compose_folder(),
                     own = root + "/deployments/docker";
-  if (!os::exists(installed) || (folder != installed && folder != own)) return folder;
-  if (look_only) return os::exists(own) ? own : folder;
+  if (!os::exists(installed) || (directory != installed && directory != own)) return directory;
+  if (look_only) return os::exists(own) ? own : directory;
   for (const std::string& part : {root.substr(0, root.rfind('/')), root}) {
     if (auto made = os::make_private_folder(part); !made) return tl::unexpected(as_failure(made.error()));
   }

@@ -12,6 +12,6 @@ std::string installed_compose_folder();  // of this program; it need not exist
 
 // Returns `directory` itself, unless it is the installed project or its copy. `up` refreshes the copy, because the
 // program and its files may have been updated. With `look_only`, nothing is changed.
-Outcome<std::string> own_compose_folder(const client::Registry& registry, const std::string& folder, bool look_only);
+Outcome<std::string> own_compose_folder(const client::Registry& registry, const std::string& directory, bool look_only);
 
 }  // namespace pgdba::deploy

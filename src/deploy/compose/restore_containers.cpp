@@ -12,7 +12,7 @@ namespace {
 
 using wire::JsonValue;
 
-constexpr const char* kOriginFolder = "/origin";  // in the new containers
+constexpr const char* kOriginDirectory = "/origin";  // in the new containers
 
 JsonValue::Object entries_of(const JsonValue& json) {
   return json.as_object() != nullptr ? *json.as_object() : JsonValue::Object();
@@ -41,9 +41,9 @@ struct SecondProject {
           volumes.set("origin", JsonValue().set("external", true).set("name", first["volumes"][source]["name"]));
         out.add(JsonValue(mount)
                     .set("source", is_volume ? "origin" : source)
-                    .set("target", kOriginFolder)
+                    .set("target", kOriginDirectory)
                     .set("read_only", true));
-        repo_inside = kOriginFolder + repo.substr(target.size());
+        repo_inside = kOriginDirectory + repo.substr(target.size());
       }
       if (!source.empty() && (is_volume || !mount.boolean("read_only"))) {
         const std::string own = is_volume ? source : fmt::format("{}-{}", service, out.as_list()->size());
@@ -95,7 +95,7 @@ Outcome<backup::Restored> ComposeDeployment::restore_as_new(Context& context, Re
     return give_up(Exit::usage, "--data-dir cannot be used with containers, which store their data in volumes");
   if (!start.pg_bin_dir.empty())
     return give_up(Exit::usage, "--pg-bin-dir cannot be used with containers, whose image has the programs");
-  const std::string folder = context.registry.docker_folder(start.name) + "/compose";
+  const std::string directory = context.registry.docker_folder(start.name) + "/compose";
   auto config = ask_docker(compose_call(cluster().compose->folder, "", {"config", "--format", "json"}))
                     .and_then(wire::parse_json_value);
   if (!config) return tl::unexpected(as_failure(config.error()));
@@ -111,14 +111,14 @@ Outcome<backup::Restored> ComposeDeployment::restore_as_new(Context& context, Re
   context.progress.say(
       "etcd is configured as in the original project: by default, users of the Docker host can write to it");
   auto written = os::make_private_folder(context.registry.docker_folder(start.name));
-  if (written) written = os::make_private_folder(folder);
-  if (written) written = os::write_atomic(folder + "/docker-compose.yml", wire::format_yaml_value(project.file()));
-  if (written) written = os::write_atomic(env_file_path(folder), "# All values are set in docker-compose.yml.\n");
+  if (written) written = os::make_private_folder(directory);
+  if (written) written = os::write_atomic(directory + "/docker-compose.yml", wire::format_yaml_value(project.file()));
+  if (written) written = os::write_atomic(env_file_path(directory), "# All values are set in docker-compose.yml.\n");
   if (!written) return tl::unexpected(as_failure(written.error()));
   UpOptions containers;
   containers.name = start.name;
   containers.docker = true;
-  containers.compose_dir = folder;
+  containers.compose_dir = directory;
   containers.timeout_s = start.timeout_s;
   containers.on_ready = start.on_ready;
   if (auto running = up_docker(context, containers); !running) return tl::unexpected(running.error());

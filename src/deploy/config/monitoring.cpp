@@ -15,7 +15,7 @@ namespace {
 
 constexpr uint32_t kFirstEphemeral = 32768;  // start of the kernel's ephemeral port range
 
-std::string prometheus_folder(const ClusterFile& cluster) {
+std::string prometheus_directory(const ClusterFile& cluster) {
   return cluster.node_folder(kPrometheus);
 }
 
@@ -37,17 +37,17 @@ std::string prometheus_yaml(const ClusterFile& cluster) {
 }
 
 Spec prometheus_spec(const ClusterFile& cluster) {
-  const std::string folder = prometheus_folder(cluster);
+  const std::string directory = prometheus_directory(cluster);
   Spec spec;
   spec.name = kPrometheus;
   spec.argv = {cluster.monitoring->prometheus,
-               "--config.file=" + folder + "/prometheus.yml",
-               "--storage.tsdb.path=" + folder + "/data",
+               "--config.file=" + directory + "/prometheus.yml",
+               "--storage.tsdb.path=" + directory + "/data",
                "--storage.tsdb.retention.time=15d",
                "--storage.tsdb.retention.size=1GB",
                fmt::format("--web.listen-address=127.0.0.1:{}", cluster.monitoring->prometheus_port),
                "--log.level=warn"};
-  spec.folder = folder;
+  spec.folder = directory;
   spec.log = cluster.root + "/log/" + spec.name + ".log";
   return spec;
 }
@@ -56,7 +56,7 @@ Spec exporter_spec(const ClusterFile& cluster, const ClusterFile::Node& node, ui
   Spec spec;
   spec.name = exporter_name(node);
   spec.argv = {cluster.monitoring->exporter, fmt::format("--web.listen-address=127.0.0.1:{}", port),
-               "--extend.query-path=" + prometheus_folder(cluster) + "/queries.yml", "--log.level=warn"};
+               "--extend.query-path=" + prometheus_directory(cluster) + "/queries.yml", "--log.level=warn"};
   spec.variables = {fmt::format("DATA_SOURCE_URI=127.0.0.1:{}/postgres?sslmode=disable", node.pg_port),
                     fmt::format("DATA_SOURCE_USER={}", kMonitorUser),
                     "DATA_SOURCE_PASS_FILE=" + cluster.secrets() + "/monitor"};
@@ -128,19 +128,20 @@ std::string targets_text(const ClusterFile& cluster, std::string_view job) {
 
 Result<void> write_monitoring_files(const ClusterFile& cluster) {
   if (!cluster.monitoring) return {};
-  const std::string folder = prometheus_folder(cluster);
+  const std::string directory = prometheus_directory(cluster);
   for (const std::string& name : monitors(cluster)) {
     if (auto done = os::make_private_folder(cluster.node_folder(name)); !done) return done;
   }
   for (const char* below : {"/targets", "/data"}) {
-    if (auto done = os::make_private_folder(folder + below); !done) return done;
+    if (auto done = os::make_private_folder(directory + below); !done) return done;
   }
-  if (auto done = os::write_atomic(folder + "/prometheus.yml", prometheus_yaml(cluster)); !done) return done;
+  if (auto done = os::write_atomic(directory + "/prometheus.yml", prometheus_yaml(cluster)); !done) return done;
   for (const auto& [name, text] : {std::pair{"rules.yml", kRulesYaml}, {"queries.yml", kQueriesYaml}}) {
-    if (auto done = os::write_atomic(folder + "/" + name, std::string(text)); !done) return done;
+    if (auto done = os::write_atomic(directory + "/" + name, std::string(text)); !done) return done;
   }
   for (const char* job : {"pgdba", "pooler", "postgres", "etcd"}) {
-    if (auto done = os::write_atomic(fmt::format("{}/targets/{}.yml", folder, job), targets_text(cluster, job)); !done)
+    if (auto done = os::write_atomic(fmt::format("{}/targets/{}.yml", directory, job), targets_text(cluster, job));
+        !done)
       return done;
   }
   return {};

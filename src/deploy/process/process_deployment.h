@@ -19,7 +19,7 @@ class ProcessDeployment final : public LocalDeployment {
   Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const override;
   Outcome<void> read_logs(const LogsOptions& options, const LogSink& sink) const override;
   Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const override;
-  ProgramSurvey survey_services(net::Loop& loop, const Sight& sight, Duration timeout) const override;
+  ProgramSurvey survey_services(net::Loop& loop, const Sight& status, Duration timeout) const override;
   Done down(Context& context, const DownOptions& options) const override;
   Outcome<void> check_reinit(const std::string& leader) const override;
   Outcome<std::string> resolve_repository(const std::string& directory) const override;

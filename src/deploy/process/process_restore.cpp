@@ -96,10 +96,10 @@ Result<backup::Restored> make_cluster(Context& context, const RestoreRequest& re
   return done.and_then([&] { return restored; });
 }
 
-Failure why_no_recovery(const Error& error, const backup::Moment& moment) {
+Failure why_no_recovery(const Error& error, const backup::RecoveryTarget& target) {
   if (error.code != Errc::not_found) return {Exit::failed, error.text, "pgdba backup list"};
   return {Exit::failed, error.text,
-          moment.kind == backup::Moment::Kind::name
+          target.kind == backup::RecoveryTarget::Kind::name
               ? "the same command with --backup LABEL of an older backup: pgdba backup list"
               : "pgdba restore --to latest"};
 }
@@ -132,7 +132,7 @@ Outcome<backup::Restored> restore_as_processes(Context& context, RestoreRequest 
     restored = make_cluster(context, request, *cluster);
     if (!restored) {
       for (const std::string& name : os::list_folder(cluster->root)) (void)os::remove_tree(cluster->root + "/" + name);
-      return tl::unexpected(why_no_recovery(restored.error(), request.order.moment));
+      return tl::unexpected(why_no_recovery(restored.error(), request.order.target));
     }
   }
   say_last_transaction(progress, restored->last_transaction);

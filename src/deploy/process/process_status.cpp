@@ -36,10 +36,10 @@ MachineSight look_at_machine(const Machine& machine) {
   }
   for (const auto& member : machine.cluster().etcd) {
     auto report = machine.report(member.name);
-    EtcdSight sight{member.name, machine.cluster().client_url(member), {}, false, false, {}, report.exits.restarts};
-    if (report.id) sight.pid = report.id->pid;
-    sight.state = state_of(report);
-    out.etcd.push_back(std::move(sight));
+    EtcdSight status{member.name, machine.cluster().client_url(member), {}, false, false, {}, report.exits.restarts};
+    if (report.id) status.pid = report.id->pid;
+    status.state = state_of(report);
+    out.etcd.push_back(std::move(status));
   }
   if (machine.cluster().pooler_port != 0) {
     auto report = machine.report(kPooler);
@@ -53,18 +53,18 @@ MachineSight look_at_machine(const Machine& machine) {
 }
 
 // Without this, a clone that fails repeatedly is indistinguishable from a slow one.
-void explain_clones(Sight& sight, const ClusterFile& cluster) {
-  for (const MemberSight& member : sight.members) {
+void explain_clones(Sight& status, const ClusterFile& cluster) {
+  for (const MemberSight& member : status.members) {
     const std::string why = why_unusable(cluster, member.name);
     // A clone writes that mark before it begins, in case it does not finish.
     if (member.status && member.state == "creating replica" && why.ends_with("was interrupted")) continue;
-    for (std::string& problem : sight.problems) {
+    for (std::string& problem : status.problems) {
       if (!why.empty() && problem == fmt::format("{} is {}", member.name, member.state)) problem += ": " + why;
     }
   }
 }
 
-void look_at_etcd(Rest& rest, MachineSight& machine, Duration patience) {
+void look_at_etcd(Rest& rest, MachineSight& machine, Duration timeout) {
   std::vector<client::Call> calls;
   std::vector<EtcdSight*> asked;
   for (EtcdSight& member : machine.etcd) {
@@ -73,7 +73,7 @@ void look_at_etcd(Rest& rest, MachineSight& machine, Duration patience) {
     asked.push_back(&member);
   }
   if (calls.empty()) return;
-  const auto answers = rest.calls(calls, patience);
+  const auto answers = rest.calls(calls, timeout);
   std::vector<dcs::MemberReport> reports;
   for (size_t i = 0; i < asked.size(); ++i) {
     const auto& answer = answers[i];

@@ -21,7 +21,7 @@ namespace {
 using Place = std::pair<dev_t, ino_t>;  // identifies the directory regardless of its path
 
 struct Tablespace {
-  std::string folder;
+  std::string directory;
   Place place;
 };
 
@@ -31,10 +31,10 @@ pg::Layout layout_of(const ClusterFile& cluster, const std::string& node) {
 
 std::map<std::string, Tablespace> tablespaces_of(const ClusterFile& cluster, const std::string& node) {
   std::map<std::string, Tablespace> out;
-  const std::string folder = cluster.data_dir(node) + "/pg_tblspc";
-  for (const std::string& oid : os::list_folder(folder)) {
+  const std::string directory = cluster.data_dir(node) + "/pg_tblspc";
+  for (const std::string& oid : os::list_folder(directory)) {
     std::error_code error;
-    const std::string target = std::filesystem::read_symlink(folder + "/" + oid, error).string();
+    const std::string target = std::filesystem::read_symlink(directory + "/" + oid, error).string();
     struct stat info {};
     if (error || ::stat(target.c_str(), &info) != 0) continue;
     out[oid] = {target, {info.st_dev, info.st_ino}};
@@ -71,14 +71,14 @@ SharedTablespaces find_shared_tablespaces(const ClusterFile& cluster) {
     for (const auto& [oid, tablespace] : all[node.name]) places.insert(tablespace.place);
     for (const Place& place : places) ++users[place];
   }
-  std::set<std::string> folders;
+  std::set<std::string> directories;
   for (const auto& [node, tablespaces] : all) {
     for (const auto& [oid, tablespace] : tablespaces) {
-      if (users[tablespace.place] > 1) folders.insert(tablespace.folder);
+      if (users[tablespace.place] > 1) directories.insert(tablespace.directory);
     }
   }
-  if (folders.empty()) return out;
-  out.folders.assign(folders.begin(), folders.end());
+  if (directories.empty()) return out;
+  out.directories.assign(directories.begin(), directories.end());
   out.keeper = last_primary(cluster);
   if (out.keeper.empty()) return out;
   for (const auto& node : cluster.nodes) {
@@ -98,7 +98,7 @@ Result<void> order_own_tablespaces(const ClusterFile& cluster, const SharedTable
   for (const std::string& node : shared.others) {
     auto marked = pg::mark_unusable(
         layout_of(cluster, node),
-        fmt::format("its tablespaces were in directories of {} ({})", shared.keeper, join(shared.folders, ", ")));
+        fmt::format("its tablespaces were in directories of {} ({})", shared.keeper, join(shared.directories, ", ")));
     if (!marked) return marked;
   }
   return {};
@@ -106,10 +106,10 @@ Result<void> order_own_tablespaces(const ClusterFile& cluster, const SharedTable
 
 bool clone_deletes_leaders(const ClusterFile& cluster, const std::string& leader) {
   struct stat info {};
-  const std::string folder =
+  const std::string directory =
       cluster.data_dir(leader) + "/pg_tblspc";  // without write permission under agents of this version
-  return ::stat(folder.c_str(), &info) == 0 && (info.st_mode & S_IWUSR) != 0 &&
-         !find_shared_tablespaces(cluster).folders.empty();
+  return ::stat(directory.c_str(), &info) == 0 && (info.st_mode & S_IWUSR) != 0 &&
+         !find_shared_tablespaces(cluster).directories.empty();
 }
 
 Result<std::vector<std::string>> remove_outside(const ClusterFile& cluster) {

@@ -16,9 +16,9 @@
 namespace pgdba::deploy {
 
 struct SharedTablespaces {
-  std::vector<std::string> folders;  // none: nothing is shared, and the rest is empty
-  std::string keeper;                // the last primary; empty: the files of the nodes do not tell which that was
-  std::vector<std::string> others;   // must be cloned again
+  std::vector<std::string> directories;  // none: nothing is shared, and the rest is empty
+  std::string keeper;                    // the last primary; empty: the files of the nodes do not tell which that was
+  std::vector<std::string> others;       // must be cloned again
 };
 SharedTablespaces find_shared_tablespaces(const ClusterFile& cluster);
 

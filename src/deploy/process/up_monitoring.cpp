@@ -46,16 +46,16 @@ void tell_pooler(const Machine& machine) {
   if (auto pooler = machine.report(kPooler).id) os::send_signal(*pooler, SIGHUP);
 }
 
-Outcome<void> start_monitoring(Context& context, const Machine& machine, const Target& target, const Sight& sight) {
+Outcome<void> start_monitoring(Context& context, const Machine& machine, const Target& target, const Sight& status) {
   const ClusterFile& cluster = machine.cluster();
-  const auto* leader = sight.leader && sight.leader_answers ? cluster.find_node(*sight.leader) : nullptr;
+  const auto* leader = status.leader && status.leader_answers ? cluster.find_node(*status.leader) : nullptr;
   if (leader == nullptr)
     return give_up(Exit::partly, "could not start monitoring: the cluster has no leader",
                    "pgdba up --monitoring" + target.flag());
   net::forget_libpq_environment();  // the caller's PGPASSWORD would override the password file
   backup::Runner runner(context.loop, os::current_identity());
   const auto role = role_sql(cluster).and_then([&](const std::string& sql) -> Result<void> {
-    if (sight.standby_cluster()) return {};  // its roles are replicated
+    if (status.standby_cluster()) return {};  // its roles are replicated
     return runner.ask(superuser_at(cluster, leader->pg_port), sql, 10s).map([](const net::Rows&) {});
   });
   const auto made = role.and_then([&] { return write_monitoring_specs(cluster); });

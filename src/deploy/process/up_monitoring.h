@@ -15,6 +15,6 @@ void tell_pooler(const Machine& machine);
 
 // Requires a writable cluster. Creates the exporters' role, starts the missing processes, and waits until Prometheus
 // responds.
-Outcome<void> start_monitoring(Context& context, const Machine& machine, const Target& target, const Sight& sight);
+Outcome<void> start_monitoring(Context& context, const Machine& machine, const Target& target, const Sight& status);
 
 }  // namespace pgdba::deploy

@@ -12,8 +12,8 @@ namespace pgdba::deploy {
 Outcome<void> part_tablespaces(const Progress& progress, const Machine& machine) {
   const ClusterFile& cluster = machine.cluster();
   const SharedTablespaces shared = find_shared_tablespaces(cluster);
-  if (shared.folders.empty()) return {};
-  const std::string where = join(shared.folders, ", ");
+  if (shared.directories.empty()) return {};
+  const std::string where = join(shared.directories, ", ");
   const bool runs =
       std::ranges::any_of(cluster.nodes, [&](const auto& node) { return !machine.processes(node.name).empty(); });
   if (runs) {

@@ -81,7 +81,7 @@ Target node_target(const NodeFile& node) {
   }
   out.cacert = node.authority_certificate();
   // Only root and the cluster's user can read the password; other users have read-only access.
-  if (auto password = os::read_file(node.folder() + "/secrets/rest", 4096))
+  if (auto password = os::read_file(node.directory() + "/secrets/rest", 4096))
     out.credentials = {kRestUser, Secret(std::string(trim(*password)))};
   std::string problem;
   out.tls = client::tls_for(out.endpoints(), out.cacert, problem);
@@ -106,7 +106,7 @@ Outcome<std::string> choose_address(const std::string& requested) {
 }
 
 std::string previous_address_file(const NodeFile& node) {
-  return node.in_folder("previous-address");
+  return node.in_directory("previous-address");
 }
 
 bool has_address(const std::string& address) {
@@ -193,11 +193,11 @@ std::optional<WallTime> certificate_expiry(const std::string& path) {
 }
 
 bool half_made(const NodeFile& node) {
-  return os::exists(node.in_folder("unfinished"));
+  return os::exists(node.in_directory("unfinished"));
 }
 
 Result<void> mark_half_made(const NodeFile& node, bool half) {
-  const std::string path = node.in_folder("unfinished");
+  const std::string path = node.in_directory("unfinished");
   return half ? os::write_atomic(path, "`pgdba node create` or `join` has not finished; rerun the command to resume.\n")
               : os::remove_tree(path);
 }
@@ -246,14 +246,14 @@ Outcome<void> wait_write(Context& context, const NodeFile& as_known, BootTime de
   bool standby = false;
   auto served = wait_until(node, deadline, "a write through the pooler", [&]() -> Result<void> {
     // The role's password is a matter of the database, so it is set where the primary is.
-    const Sight sight = client::observe(rest, target, 1s);
+    const Sight status = client::observe(rest, target, 1s);
     const auto leader =
-        std::ranges::find_if(node.servers, [&](const Server& server) { return sight.leader == server.name; });
+        std::ranges::find_if(node.servers, [&](const Server& server) { return status.leader == server.name; });
     if (leader == node.servers.end()) {
       // Other servers may have joined since the local list was updated.
       node.servers = newest_servers(context, node);
       target.members = node_target(node).members;
-      return fail(Errc::unavailable, sight.problems.empty() ? "no primary yet" : join(sight.problems, "; "));
+      return fail(Errc::unavailable, status.problems.empty() ? "no primary yet" : join(status.problems, "; "));
     }
     const auto secrets = ensure_secrets(node);  // the keeper may have fetched rotated passwords
     if (!secrets) return tl::unexpected(secrets.error());
@@ -261,7 +261,7 @@ Outcome<void> wait_write(Context& context, const NodeFile& as_known, BootTime de
             ensure_pooler_login(context.loop, superuser_at(node, leader->address, kPostgresPort), secrets->pooler, 3s);
         !set)
       return set;
-    standby = sight.standby_cluster();
+    standby = status.standby_cluster();
     const auto probe = standby ? client::read_once : client::write_once;
     return probe(context.loop, superuser_at(node, "127.0.0.1", kPoolerPort), 5s);
   });

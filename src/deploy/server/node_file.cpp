@@ -50,7 +50,7 @@ std::string https(const std::string& address, uint16_t port) {
   return "https://" + host_port(address, port);
 }
 
-std::string NodeFile::folder() const {
+std::string NodeFile::directory() const {
   return fmt::format("{}/{}", kSettingsRoot, cluster);
 }
 std::string NodeFile::state() const {
@@ -120,7 +120,7 @@ bool follow_upgrade(NodeFile& node) {
 }
 
 Result<void> write_node_file(const NodeFile& node) {
-  return os::write_atomic(node.in_folder("node.json"), format_node_file(node), 0644);
+  return os::write_atomic(node.in_directory("node.json"), format_node_file(node), 0644);
 }
 
 std::vector<std::string> clusters_here() {

@@ -55,22 +55,22 @@ struct NodeFile {
   wire::JsonValue initial_config = {};         // of a second site; known only while it is created
   bool operator==(const NodeFile&) const = default;
 
-  [[nodiscard]] std::string folder() const;  // /etc/pgdba/CLUSTER
-  [[nodiscard]] std::string state() const;   // /var/lib/pgdba/CLUSTER
-  [[nodiscard]] std::string in_folder(const char* name) const { return folder() + "/" + name; }
+  [[nodiscard]] std::string directory() const;  // /etc/pgdba/CLUSTER
+  [[nodiscard]] std::string state() const;      // /var/lib/pgdba/CLUSTER
+  [[nodiscard]] std::string in_directory(const char* name) const { return directory() + "/" + name; }
   [[nodiscard]] std::string in_state(const char* name) const { return state() + "/" + name; }
   [[nodiscard]] std::string data() const { return data_dir.empty() ? in_state("data") : data_dir; }
   // If so, the agent's unit can read home directories, and write to the parent of the data directory.
   [[nodiscard]] bool data_in_home() const { return data_dir.starts_with("/home/"); }
-  [[nodiscard]] std::string authority_certificate() const { return in_folder("ca.crt"); }
-  [[nodiscard]] std::string authority_key() const { return in_folder("ca.key"); }
-  [[nodiscard]] std::string certificate() const { return in_folder("server.crt"); }
-  [[nodiscard]] std::string key() const { return in_folder("server.key"); }
-  [[nodiscard]] std::string yaml() const { return in_folder("patroni.yml"); }
-  [[nodiscard]] std::string pooler_ini() const { return in_folder("pooler.ini"); }
-  [[nodiscard]] std::string etcd_yaml() const { return in_folder("etcd.yml"); }
-  [[nodiscard]] std::string passfile() const { return in_folder("pgpass"); }
-  [[nodiscard]] std::string tokens() const { return in_folder("tokens.json"); }
+  [[nodiscard]] std::string authority_certificate() const { return in_directory("ca.crt"); }
+  [[nodiscard]] std::string authority_key() const { return in_directory("ca.key"); }
+  [[nodiscard]] std::string certificate() const { return in_directory("server.crt"); }
+  [[nodiscard]] std::string key() const { return in_directory("server.key"); }
+  [[nodiscard]] std::string yaml() const { return in_directory("patroni.yml"); }
+  [[nodiscard]] std::string pooler_ini() const { return in_directory("pooler.ini"); }
+  [[nodiscard]] std::string etcd_yaml() const { return in_directory("etcd.yml"); }
+  [[nodiscard]] std::string passfile() const { return in_directory("pgpass"); }
+  [[nodiscard]] std::string tokens() const { return in_directory("tokens.json"); }
   [[nodiscard]] std::string supervised() const { return in_state("supervised"); }
   [[nodiscard]] std::vector<std::string> etcd_urls() const;  // of all servers that have etcd, this one first
 };

@@ -31,7 +31,7 @@ Hints ServerDeployment::hints(const std::string& service) const {
   out.disable_recovery = fmt::format(
       "on each host with a pooler, add transaction_recovery = off at the top of {}, then: sudo systemctl restart "
       "pgdba-{}-pooler",
-      node_.in_folder("pooler.local.ini"), node_.cluster);
+      node_.in_directory("pooler.local.ini"), node_.cluster);
   out.start_cluster = out.check_etcd = start +
                                        "   (on each server that is down; if none is, check the network; if most have "
                                        "lost their etcd data: sudo pgdba node rebuild-etcd)";
@@ -44,7 +44,7 @@ LocalFiles ServerDeployment::files() const {
   LocalFiles out;
   out.disks = {{node_.self.name, node_.state()}};
   if (node_.self.role != Role::witness) {
-    out.secrets_dir = node_.in_folder("secrets");
+    out.secrets_dir = node_.in_directory("secrets");
     out.pooler_ini = node_.pooler_ini();
   }
   if (node_.self.has_data()) {
@@ -53,7 +53,7 @@ LocalFiles ServerDeployment::files() const {
     out.disks = {{node_.self.name, node_.state()}, {node_.self.name, node_.data() + "/pg_wal"}};
   }
   for (const char* name : {"node.json", "patroni.yml", "pooler.ini", "pooler.local.ini", "etcd.yml"})
-    out.configs.push_back({name, node_.in_folder(name)});
+    out.configs.push_back({name, node_.in_directory(name)});
   for (const std::string& name : os::list_folder(node_.in_state("log")))
     out.logs.push_back({name, node_.in_state("log/") + name});
   return out;
@@ -102,9 +102,9 @@ Outcome<PsqlLaunch> ServerDeployment::psql(Context& context) const {
   return connections().map([&](const Connections& found) { return PsqlLaunch{found, node_.bin_dir, node_.pg_major}; });
 }
 
-Door ServerDeployment::member_connection(const Sight& sight, size_t index) const {
-  const MemberSight& member = sight.members[index];
-  Door out{member.name, superuser_at(node_, member.host, member.port.value_or(kPostgresPort)), {}, {}};
+ConnectionInfo ServerDeployment::member_connection(const Sight& status, size_t index) const {
+  const MemberSight& member = status.members[index];
+  ConnectionInfo out{member.name, superuser_at(node_, member.host, member.port.value_or(kPostgresPort)), {}, {}};
   out.psql =
       fmt::format("sudo -u postgres PGPASSFILE={} psql -h {} -p {}", node_.passfile(), member.host, out.target.port);
   if (::access(node_.passfile().c_str(), R_OK) != 0) out.closed = "only root can query PostgreSQL: sudo pgdba doctor";

@@ -21,14 +21,14 @@ class ServerDeployment final : public ExternalDeployment {
   Outcome<Connections> connections() const override;
   Outcome<PsqlLaunch> psql(Context& context) const override;
   Outcome<void> check_not_a_copy(net::Loop& loop) const override;
-  Door member_connection(const Sight& sight, size_t index) const override;
+  ConnectionInfo member_connection(const Sight& status, size_t index) const override;
   Outcome<PasswordStore> password_store() const override;
   Outcome<std::shared_ptr<PasswordHosts>> password_hosts() const override;
   Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const override;
   Outcome<void> read_logs(const LogsOptions& options, const LogSink& sink) const override;
   std::optional<CapturedLog> capture_log() const override;
   Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const override;
-  ProgramSurvey survey_services(net::Loop& loop, const Sight& sight, Duration timeout) const override;
+  ProgramSurvey survey_services(net::Loop& loop, const Sight& status, Duration timeout) const override;
   Done down(Context& context, const DownOptions& options) const override;
   Outcome<void> check_repository(const std::string& directory) const override;
 

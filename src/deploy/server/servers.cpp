@@ -30,7 +30,7 @@ net::PgTarget superuser_at(const NodeFile& node, const std::string& host, uint16
   out.sslrootcert = node.authority_certificate();
   // Else libpq looks for one in root's home, which is closed to the cluster's user, and gives up.
   // PostgreSQL would reject the certificate of a pooler host, and libpq ignores a missing file.
-  out.sslcert = node.self.role == Role::pooler ? node.in_folder("no-client.crt") : node.certificate();
+  out.sslcert = node.self.role == Role::pooler ? node.in_directory("no-client.crt") : node.certificate();
   out.sslkey = node.key();
   return out;
 }

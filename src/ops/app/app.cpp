@@ -55,12 +55,12 @@ Outcome<void> AppCommand::connect() {
   if (!begun) return tl::unexpected(begun.error());
   action_ = std::move(*begun);
   const Deployment& deployment = *action_->deployment;
-  const Sight& sight = action_->before;
+  const Sight& status = action_->before;
   const auto known = deployment.connections();
-  for (size_t i = 0; i < sight.members.size(); ++i) {
-    const deploy::Door member = deployment.member_connection(sight, i);
+  for (size_t i = 0; i < status.members.size(); ++i) {
+    const deploy::ConnectionInfo member = deployment.member_connection(status, i);
     if (member.closed.empty()) connections_.members.push_back(member.target);
-    if (sight.leader != member.member) continue;
+    if (status.leader != member.member) continue;
     if (!member.closed.empty() && !known) return tl::unexpected(known.error());
     primary_ = member.target;
   }

@@ -16,10 +16,11 @@ namespace {
 
 // On a replica, which has less to do; on the next member if one is lost.
 Outcome<wire::JsonValue> drill_somewhere(const BackupSite& site, const wire::JsonValue& xid) {
-  Sight sight = site.action->look_again(2s);
-  std::ranges::stable_partition(sight.members, [&](const MemberSight& member) { return sight.leader != member.name; });
+  Sight status = site.action->look_again(2s);
+  std::ranges::stable_partition(status.members,
+                                [&](const MemberSight& member) { return status.leader != member.name; });
   Outcome<wire::JsonValue> done = give_up(Exit::unreachable, "no member is reachable", site.action->status_command());
-  for (const MemberSight& member : sight.members) {
+  for (const MemberSight& member : status.members) {
     if (!member.status) continue;
     done = site.run(member, job("drill").set("xid", xid));
     if (done || done.error().exit != Exit::unreachable) break;

@@ -125,9 +125,9 @@ Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& rep
 }
 
 // If the members had separate directories, each leader would hold only a part of the archive.
-Outcome<void> check_one_folder(const BackupSite& site, const std::string& folder) {
-  if (auto made = site.action->deployment->create_repository(folder); !made) return made;
-  wire::JsonValue mark = job("mark").set("folder", folder).set("word", backup::random_word());
+Outcome<void> check_shared_directory(const BackupSite& site, const std::string& directory) {
+  if (auto made = site.action->deployment->create_repository(directory); !made) return made;
+  wire::JsonValue mark = job("mark").set("folder", directory).set("word", backup::random_word());
   if (auto put = site.run(site.any_member(), mark.set("step", "put")); !put) return tl::unexpected(put.error());
   auto seen = site.run_on_all(mark.set("step", "find"));
   (void)site.run(site.any_member(), mark.set("step", "remove"));
@@ -136,7 +136,7 @@ Outcome<void> check_one_folder(const BackupSite& site, const std::string& folder
 
 Outcome<void> begin_archiving(Progress& progress, const BackupSite& site, const Setup& setup) {
   const wire::BackupPlan& plan = setup.repository.plan;
-  if (auto shared = plan.in_s3() ? Outcome<void>() : check_one_folder(site, plan.repo); !shared) return shared;
+  if (auto shared = plan.in_s3() ? Outcome<void>() : check_shared_directory(site, plan.repo); !shared) return shared;
   if (auto made = site.run(site.any_member(), job("create", setup.repository)); !made)
     return tl::unexpected(made.error());
   if (setup.new_key) {

@@ -31,9 +31,9 @@ Outcome<void> choose_reader(Origin& origin) {
 }
 
 // 0: unknown.
-uint32_t leader_timeline(const Sight& sight) {
-  for (const MemberSight& member : sight.members) {
-    if (sight.leader_answers && member.name == sight.leader) return member.timeline.value_or(0);
+uint32_t leader_timeline(const Sight& status) {
+  for (const MemberSight& member : status.members) {
+    if (status.leader_answers && member.name == status.leader) return member.timeline.value_or(0);
   }
   return 0;
 }
@@ -44,7 +44,7 @@ Outcome<Origin> ask_here(Context& context, Origin origin) {
     return give_up(Exit::usage, plan.repo + " is not a directory", "ls -ld " + plan.repo);
   if (auto chosen = choose_reader(origin); !chosen) return tl::unexpected(chosen.error());
   const os::ActAs act(origin.identity);
-  const backup::ScratchFolder scratch("/tmp/pgdba-backup-" + backup::random_word());
+  const backup::ScratchDirectory scratch("/tmp/pgdba-backup-" + backup::random_word());
   origin.repository.work = scratch.path;
   backup::Runner runner(context.loop, origin.identity);
   auto catalog = backup::detect_uri_style(runner, origin.repository)
@@ -134,49 +134,51 @@ Outcome<Origin> find_origin(Context& context, const deploy::TargetOptions& targe
   return ask_here(context, std::move(out));
 }
 
-Outcome<backup::Moment> read_moment(const Progress& progress, const RestoreOptions& options, WallTime now) {
+Outcome<backup::RecoveryTarget> read_recovery_target(const Progress& progress, const RestoreOptions& options,
+                                                     WallTime now) {
   if (options.to.empty()) return give_up(Exit::usage, "--to is required", "pgdba restore --help");
-  auto moment = backup::parse_moment(options.to, now);
-  if (!moment) return give_up(Exit::usage, "--to: " + moment.error().text, "pgdba restore --help");
+  auto target = backup::parse_recovery_target(options.to, now);
+  if (!target) return give_up(Exit::usage, "--to: " + target.error().text, "pgdba restore --help");
   // Only reading all WAL could rule out a restore point of this name.
   const bool iso_date = options.to.find_first_not_of("0123456789") == 4 && options.to[4] == '-';
-  if (moment->kind == backup::Moment::Kind::time && !iso_date && !options.to.ends_with(" ago"))
+  if (target->kind == backup::RecoveryTarget::Kind::time && !iso_date && !options.to.ends_with(" ago"))
     progress.say(
         fmt::format("'{0}' is read as a time; for a restore point of that name, use --to 'name:{0}'", options.to));
-  if (moment->kind == backup::Moment::Kind::time && moment->time > now)
-    return give_up(Exit::usage, fmt::format("--to: {} is in the future", backup::describe(*moment)),
+  if (target->kind == backup::RecoveryTarget::Kind::time && target->time > now)
+    return give_up(Exit::usage, fmt::format("--to: {} is in the future", backup::describe(*target)),
                    "pgdba restore --to latest");
   // It would cost a whole restore to learn that no restore point has this name.
-  if (moment->kind == backup::Moment::Kind::name && options.backup.empty() && moment->name == options.to &&
+  if (target->kind == backup::RecoveryTarget::Kind::name && options.backup.empty() && target->name == options.to &&
       nearest(options.to, {"latest", "yesterday"})) {
     return give_up(Exit::usage, fmt::format("--to {} would be interpreted as the name of a restore point", options.to),
                    "--to latest   or   --to '1 day ago'   or, for a restore point, --to name:" + options.to);
   }
-  return std::move(*moment);
+  return std::move(*target);
 }
 
-Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Moment moment, const std::string& label) {
+Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::RecoveryTarget target,
+                                           const std::string& label) {
   const std::vector<backup::Backup>& backups = origin.catalog.stanza.backups;
-  const bool given = !label.empty() && moment.kind != backup::Moment::Kind::backup;
+  const bool given = !label.empty() && target.kind != backup::RecoveryTarget::Kind::backup;
   const Result<std::string> chosen =
-      given ? label : backup::choose_backup(moment, backups, origin.catalog.spans, origin.grows);
+      given ? label : backup::choose_backup(target, backups, origin.catalog.spans, origin.grows);
   if (!chosen) return give_up(Exit::refused, chosen.error().text, "pgdba backup list");
   const auto found = std::ranges::find(backups, *chosen, &backup::Backup::label);
   if (found == backups.end()) return give_up(Exit::usage, "there is no backup " + *chosen, "pgdba backup list");
-  if (auto reaches = backup::check_backup_reaches(*found, moment); !reaches)
+  if (auto reaches = backup::check_backup_reaches(*found, target); !reaches)
     return give_up(Exit::refused, reaches.error().text, "pgdba backup list");
-  return backup::RestoreOrder{*chosen, std::move(moment), {}, origin.timeline};
+  return backup::RestoreOrder{*chosen, std::move(target), {}, origin.timeline};
 }
 
 std::string describe(const Origin& origin, const backup::RestoreOrder& order) {
   std::string out =
-      fmt::format("{} as it was at {}, from backup {}", origin.name, backup::describe(order.moment), order.label);
+      fmt::format("{} as it was at {}, from backup {}", origin.name, backup::describe(order.target), order.label);
   for (const backup::Backup& one : origin.catalog.stanza.backups) {
     if (one.label == order.label && one.damaged)
       out += " (this backup is damaged: it has pages with invalid checksums; --backup LABEL selects another one)";
   }
   for (const backup::Span& span : origin.catalog.spans) {
-    if (order.moment.kind == backup::Moment::Kind::latest && !span.missing.empty() &&
+    if (order.target.kind == backup::RecoveryTarget::Kind::latest && !span.missing.empty() &&
         std::ranges::count(span.backups, order.label) > 0)
       out += fmt::format(" (ONLY until {}: the archive lacks {})", backup::format_here(span.to), span.missing);
   }

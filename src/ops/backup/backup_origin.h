@@ -28,8 +28,10 @@ Outcome<Origin> find_origin(Context& context, const deploy::TargetOptions& targe
 Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& place, bool flush);
 
 // The recovery target of --to, and the backup from which it can be reached.
-Outcome<backup::Moment> read_moment(const Progress& progress, const RestoreOptions& options, WallTime now);
-Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Moment moment, const std::string& label);
+Outcome<backup::RecoveryTarget> read_recovery_target(const Progress& progress, const RestoreOptions& options,
+                                                     WallTime now);
+Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::RecoveryTarget target,
+                                           const std::string& label);
 std::string describe(const Origin& origin, const backup::RestoreOrder& order);
 
 }  // namespace pgdba::ops

@@ -99,7 +99,7 @@ Outcome<wire::JsonValue> BackupSite::run(const MemberSight& member, const wire::
   auto report = call_jobs(*this, member, "", order);
   const std::string id = report ? report->text("id") : "";
   size_t shown = 0;
-  Duration patience = kQuietTooLong;
+  Duration timeout = kQuietTooLong;
   for (BootTime spoke = context.loop.now();
        report && !id.empty() && (*report)["result"].is_null() && (*report)["error"].is_null();) {
     report = call_jobs(*this, member, id, order);
@@ -107,9 +107,9 @@ Outcome<wire::JsonValue> BackupSite::run(const MemberSight& member, const wire::
     for (; said != nullptr && shown < said->size(); ++shown, spoke = context.loop.now()) {
       if (const std::string* line = (*said)[shown].as_text()) context.progress.phase(*line);
     }
-    if (context.loop.now() < spoke + patience) continue;
+    if (context.loop.now() < spoke + timeout) continue;
     context.progress.phase(member.name + " is still working");
-    patience *= 2;
+    timeout *= 2;
   }
   if (!report) return report;
   if ((*report)["error"].is_null()) return (*report)["result"];
@@ -130,27 +130,27 @@ Outcome<void> BackupSite::run_on_all(const wire::JsonValue& order) const {
 Outcome<wire::JsonValue> BackupSite::run_on_leader(const wire::JsonValue& order) const {
   Context& context = action->context;
   const auto led = [&] {
-    return action->wait_until([](const Sight& sight) { return sight.leader && sight.leader_answers; },
+    return action->wait_until([](const Sight& status) { return status.leader && status.leader_answers; },
                               context.loop.after(kNextLeader));
   };
-  auto sight = led();
-  for (int attempt = 1; sight; ++attempt) {
-    const MemberSight leader = *sight->leader_sight();
+  auto status = led();
+  for (int attempt = 1; status; ++attempt) {
+    const MemberSight leader = *status->leader_sight();
     auto done = run(leader, order);
     if (done || done.error().exit == Exit::refused) return done;
-    sight = led();
+    status = led();
     if (done.error().next.empty()) done.error().next = "pgdba status" + flag();
-    const bool same = sight && sight->leader == leader.name && sight->leader_sight()->timeline == leader.timeline;
-    if (attempt == kLeaders || !sight || (same && done.error().exit != Exit::unreachable)) return done;
-    context.progress.phase(fmt::format("{} is now the leader; retrying there", *sight->leader));
+    const bool same = status && status->leader == leader.name && status->leader_sight()->timeline == leader.timeline;
+    if (attempt == kLeaders || !status || (same && done.error().exit != Exit::unreachable)) return done;
+    context.progress.phase(fmt::format("{} is now the leader; retrying there", *status->leader));
   }
   return give_up(Exit::failed, "the cluster has no leader", "pgdba status" + flag());
 }
 
 const MemberSight& BackupSite::any_member() const {
-  const Sight& sight = action->before;
-  const auto found = std::ranges::find(sight.members, client::best_endpoint(sight), &MemberSight::endpoint);
-  return found != sight.members.end() ? *found : sight.members.front();
+  const Sight& status = action->before;
+  const auto found = std::ranges::find(status.members, client::best_endpoint(status), &MemberSight::endpoint);
+  return found != status.members.end() ? *found : status.members.front();
 }
 
 Outcome<void> BackupSite::read_config() {

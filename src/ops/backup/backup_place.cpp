@@ -4,7 +4,7 @@
 
 #include <cstdlib>
 
-#include "backup/moment.h"
+#include "backup/recovery_target.h"
 #include "base/human.h"
 #include "base/text.h"
 #include "deploy/common/cluster_file.h"
@@ -114,14 +114,14 @@ Outcome<void> read_schedule(const BackupOptions& options, WallTime now, wire::Ba
   if (options.every == "never") {
     plan.every = 0s;
   } else if (!options.every.empty()) {
-    const auto ago = backup::parse_moment(options.every + " ago", now);
-    if (!ago || ago->kind != backup::Moment::Kind::time || now - ago->time < 1s)
+    const auto ago = backup::parse_recovery_target(options.every + " ago", now);
+    if (!ago || ago->kind != backup::RecoveryTarget::Kind::time || now - ago->time < 1s)
       return give_up(Exit::usage, "--every must be an interval such as 6h or 7d, or never");
     plan.every = std::chrono::round<std::chrono::seconds>(now - ago->time);
   }
   if (options.at.empty()) return {};
-  const auto today = backup::parse_moment(options.at, now);
-  if (!today || today->kind != backup::Moment::Kind::time)
+  const auto today = backup::parse_recovery_target(options.at, now);
+  if (!today || today->kind != backup::RecoveryTarget::Kind::time)
     return give_up(Exit::usage, "--at must be a time of day, such as 02:30 or '02:30 UTC'");
   plan.at = std::chrono::seconds(wire::epoch_seconds(today->time)) % 24h;
   return {};

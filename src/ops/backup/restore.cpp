@@ -99,12 +99,12 @@ void take_settings(Context& context, const deploy::TargetOptions& cluster, const
 
 Done restore(Context& context, const RestoreOptions& options) {
   if (options.discard_old) return discard_old_data(context, options);
-  const auto moment = read_moment(context.progress, options, context.loop.wall_now());
-  if (!moment) return tl::unexpected(moment.error());
-  if (options.in_place) return restore_in_place(context, options, *moment);
+  const auto target = read_recovery_target(context.progress, options, context.loop.wall_now());
+  if (!target) return tl::unexpected(target.error());
+  if (options.in_place) return restore_in_place(context, options, *target);
   const auto origin = find_origin(context, options.target, options.place, true);
   if (!origin) return tl::unexpected(origin.error());
-  const auto order = choose_order(*origin, *moment, options.backup);
+  const auto order = choose_order(*origin, *target, options.backup);
   if (!order) return tl::unexpected(order.error());
   return restore_new_cluster(context, options, *origin, *order);
 }

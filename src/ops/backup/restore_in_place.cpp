@@ -35,36 +35,36 @@ wire::JsonValue patch_after(const BackupSite& site, const std::string& stanza, c
   return patch.set(wire::kBackupKey, plan.set("restored", id));
 }
 
-Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration patience) {
+Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration timeout) {
   ClusterAction& action = *site.action;
   const auto late = [&](const char* what) {
     return give_up(Exit::timed_out, fmt::format("{} yet; the members continue in the background", what),
                    "pgdba status" + site.flag());
   };
   const int present = action.before.answers;
-  const auto leads = [&](const Sight& sight) {
-    action.before = sight;
-    return sight.leader_answers && site.read_config() && site.config[wire::kBackupKey].text("restored") == id;
+  const auto leads = [&](const Sight& status) {
+    action.before = status;
+    return status.leader_answers && site.read_config() && site.config[wire::kBackupKey].text("restored") == id;
   };
-  if (!action.wait_until(leads, action.context.loop.after(patience)))
+  if (!action.wait_until(leads, action.context.loop.after(timeout)))
     return late("no leader is running with the restored data");
   action.context.progress.phase(fmt::format("{} is the leader with the restored data", *action.before.leader));
-  const auto whole = [&](const Sight& sight) {
-    return std::ranges::count_if(sight.members,
-                                 [&](const MemberSight& m) { return m.replicates() && !sight.soon_in_sync(m); }) +
+  const auto whole = [&](const Sight& status) {
+    return std::ranges::count_if(status.members,
+                                 [&](const MemberSight& m) { return m.replicates() && !status.soon_in_sync(m); }) +
                1 >=
            present;
   };
-  const auto sight = action.wait_until(whole, action.context.loop.after(patience));
-  if (!sight) return late("the restored cluster is available, but not all replicas have cloned it");
-  action.before = *sight;
+  const auto status = action.wait_until(whole, action.context.loop.after(timeout));
+  if (!status) return late("the restored cluster is available, but not all replicas have cloned it");
+  action.before = *status;
   return {};
 }
 
 }  // namespace
 
 Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
-                                      Duration patience, bool ask) {
+                                      Duration timeout, bool ask) {
   Progress& progress = site.action->context.progress;
   MemberSight source = site.any_member();
   for (const MemberSight& member : site.action->before.members) {
@@ -72,7 +72,7 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   }
   const std::string stanza = backup::new_stanza(site.name());
   wire::JsonValue stage =
-      job("stage", origin.repository).set("label", order.label).set("moment", json_of(order.moment));
+      job("stage", origin.repository).set("label", order.label).set("moment", json_of(order.target));
   stage.set("timeline", int64_t{order.timeline});
   if (site.plan && site.plan->enabled) stage.set("new_stanza", stanza);
   auto staged = site.run(source, stage);
@@ -82,7 +82,7 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   deploy::say_last_transaction(progress, parse_utc(staged->text("last_transaction")));
   if (const auto* warnings = (*staged)["warnings"].as_list()) {
     for (const wire::JsonValue& warning : *warnings) progress.warn(warning.as_text() ? *warning.as_text() : "");
-  } else if (order.moment.kind != backup::Moment::Kind::backup) {
+  } else if (order.target.kind != backup::RecoveryTarget::Kind::backup) {
     progress.warn(source.name + " runs an older pgdba, which may replay a DROP DATABASE that follows the target");
   }
   if (ask && progress.ask(fmt::format(
@@ -110,10 +110,10 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   if (!ordered && ordered.error().exit == Exit::refused) return tl::unexpected(ordered.error());
   progress.phase(
       "stopping all members; writes after the recovery target remain only in the old data directories, which are kept");
-  return wait_replaced(site, id, patience).map([&] { return *staged; });
+  return wait_replaced(site, id, timeout).map([&] { return *staged; });
 }
 
-Done restore_in_place(Context& context, const RestoreOptions& options, const backup::Moment& moment) {
+Done restore_in_place(Context& context, const RestoreOptions& options, const backup::RecoveryTarget& target) {
   Progress& progress = context.progress;
   auto site = BackupSite::find(context, options.target);
   if (!site) return tl::unexpected(site.error());
@@ -125,10 +125,10 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
                    "the same command with --confirm " + site->name());
   const auto origin = origin_for(*site, options.place, true);
   if (!origin) return tl::unexpected(origin.error());
-  const auto order = choose_order(*origin, moment, options.backup);
+  const auto order = choose_order(*origin, target, options.backup);
   if (!order) return tl::unexpected(order.error());
   const bool has_gap = !origin->catalog.spans.empty() && !origin->catalog.spans.back().missing.empty();
-  if (!ask && moment.kind == backup::Moment::Kind::latest && (has_gap || origin->lags))
+  if (!ask && target.kind == backup::RecoveryTarget::Kind::latest && (has_gap || origin->lags))
     return give_up(Exit::refused,
                    "the archive lacks the newest WAL, so `latest` would not include the most recent writes",
                    "pgdba backup list" + site->flag() + "   then pass a timestamp to --to");

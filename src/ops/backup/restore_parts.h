@@ -10,11 +10,11 @@
 namespace pgdba::ops {
 
 // restore_in_place.cpp
-Done restore_in_place(Context& context, const RestoreOptions& options, const backup::Moment& moment);
+Done restore_in_place(Context& context, const RestoreOptions& options, const backup::RecoveryTarget& target);
 Done discard_old_data(Context& context, const RestoreOptions& options);
 // Returns the result of stage_job(). `ask`: the operator must type the cluster's name before its data is replaced.
 Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
-                                      Duration patience, bool ask);
+                                      Duration timeout, bool ask);
 
 // restore.cpp
 // The order by which a member becomes a replica of the restored data from the same backup.

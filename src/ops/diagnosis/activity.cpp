@@ -69,7 +69,7 @@ ActiveSession session_at(const net::Rows& rows, size_t row, const PooledClients&
   return session;
 }
 
-void add_statements(net::Loop& loop, const std::vector<deploy::Door>& members, const std::string& schema,
+void add_statements(net::Loop& loop, const std::vector<deploy::ConnectionInfo>& members, const std::string& schema,
                     const TopOptions& options, Activity& out) {
   const auto results =
       query_each(loop, members, {kUntrackedSession, fmt::format(kStatementsQuery, schema, options.limit)},
@@ -116,10 +116,10 @@ Outcome<ActivitySampler> ActivitySampler::open(Context& context, const TopOption
   return sampler;
 }
 
-std::vector<deploy::Door> ActivitySampler::member_connections(const Sight& status) const {
-  std::vector<deploy::Door> members;
+std::vector<deploy::ConnectionInfo> ActivitySampler::member_connections(const Sight& status) const {
+  std::vector<deploy::ConnectionInfo> members;
   for (size_t i = 0; i < status.members.size(); ++i) {
-    deploy::Door& member = members.emplace_back(inspection_connection(*action_->deployment, status, i));
+    deploy::ConnectionInfo& member = members.emplace_back(inspection_connection(*action_->deployment, status, i));
     member.target.user = login_.user;
     member.target.password = login_.password;
     member.target.passfile = login_.passfile;
@@ -127,9 +127,9 @@ std::vector<deploy::Door> ActivitySampler::member_connections(const Sight& statu
   return members;
 }
 
-void ActivitySampler::add_tables(const std::vector<deploy::Door>& members, Activity& out) {
+void ActivitySampler::add_tables(const std::vector<deploy::ConnectionInfo>& members, Activity& out) {
   net::Loop& loop = action_->context.loop;
-  const auto primary = std::ranges::find(members, out.leader.value_or(""), &deploy::Door::member);
+  const auto primary = std::ranges::find(members, out.leader.value_or(""), &deploy::ConnectionInfo::member);
   if (primary == members.end()) {
     tables_ = {{}, "no primary is available"};
     next_table_scan_ = {};
@@ -146,7 +146,7 @@ Outcome<Activity> ActivitySampler::sample() {
   net::Loop& loop = action_->context.loop;
   const Duration timeout = from_seconds(options_.timeout_s);
   const Sight status = action_->look_again(2s);
-  const std::vector<deploy::Door> members = member_connections(status);
+  const std::vector<deploy::ConnectionInfo> members = member_connections(status);
   const BootTime began = loop.now();
   const PooledClients pooled = read_pooled_clients(loop, poolers_, timeout);
   const auto results = query_each(loop, members, {kUntrackedSession, kSessionsQuery, kStatisticsQuery}, timeout);
@@ -156,7 +156,7 @@ Outcome<Activity> ActivitySampler::sample() {
   out.cluster = action_->target.name.empty() ? status.scope : action_->target.name;
   out.leader = status.leader;
   out.waiting_clients = pooled.waiting;
-  std::vector<deploy::Door> reachable, with_statistics;
+  std::vector<deploy::ConnectionInfo> reachable, with_statistics;
   std::vector<std::string> without_statistics;
   std::string schema;
   for (size_t i = 0; i < members.size(); ++i) {

@@ -47,8 +47,8 @@ class ActivitySampler {
   Outcome<Activity> sample();
 
  private:
-  [[nodiscard]] std::vector<deploy::Door> member_connections(const Sight& status) const;
-  void add_tables(const std::vector<deploy::Door>& members, Activity& out);
+  [[nodiscard]] std::vector<deploy::ConnectionInfo> member_connections(const Sight& status) const;
+  void add_tables(const std::vector<deploy::ConnectionInfo>& members, Activity& out);
 
   std::unique_ptr<ClusterAction> action_;
   TopOptions options_;

@@ -7,11 +7,11 @@ namespace pgdba::ops {
 namespace {
 
 // A diagnostic session is read-only and must not block other sessions.
-void only_look(net::PgTarget& target, Duration patience) {
+void only_look(net::PgTarget& target, Duration timeout) {
   target.application_name = "pgdba_doctor";
   target.settings.insert(target.settings.end(),
                          {{"default_transaction_read_only", "on"},
-                          {"statement_timeout", std::to_string(to_ms(patience))},
+                          {"statement_timeout", std::to_string(to_ms(timeout))},
                           {"lock_timeout", "500"},
                           // ALTER DATABASE and ALTER ROLE can set these to values with which the queries fail.
                           {"default_transaction_isolation", "read committed"},
@@ -64,27 +64,28 @@ Task<Result<std::vector<Told>>> ask_all(net::Loop& loop, std::vector<Task<Told>>
 
 }  // namespace
 
-deploy::Door inspection_connection(const deploy::Deployment& deployment, const wire::Sight& sight, size_t index) {
-  deploy::Door connection = deployment.member_connection(sight, index);
-  const auto& status = sight.members.at(index).status;
+deploy::ConnectionInfo inspection_connection(const deploy::Deployment& deployment, const wire::Sight& cluster,
+                                             size_t index) {
+  deploy::ConnectionInfo connection = deployment.member_connection(cluster, index);
+  const auto& status = cluster.members.at(index).status;
   if (status && status->server_version.value_or(0) >= 170000)
     connection.target.settings.emplace_back("event_triggers", "off");
   return connection;
 }
 
-std::vector<Told> ask_postgres(net::Loop& loop, const std::vector<deploy::Door>& doors,
-                               const std::vector<std::vector<std::string>>& questions, Duration patience) {
+std::vector<Told> ask_postgres(net::Loop& loop, const std::vector<deploy::ConnectionInfo>& connections,
+                               const std::vector<std::vector<std::string>>& questions, Duration timeout) {
   net::forget_libpq_environment();  // the caller's PGPASSWORD would override the password file
-  const BootTime deadline = loop.after(patience);
+  const BootTime deadline = loop.after(timeout);
   std::vector<Task<Told>> tasks;
   std::vector<size_t> asked;
-  std::vector<Told> out(doors.size());
-  for (size_t i = 0; i < doors.size(); ++i) {
+  std::vector<Told> out(connections.size());
+  for (size_t i = 0; i < connections.size(); ++i) {
     out[i].answers.resize(questions[i].size());
-    out[i].problem = doors[i].closed;
-    if (!doors[i].closed.empty()) continue;
-    net::PgTarget target = doors[i].target;
-    only_look(target, patience);
+    out[i].problem = connections[i].closed;
+    if (!connections[i].closed.empty()) continue;
+    net::PgTarget target = connections[i].target;
+    only_look(target, timeout);
     tasks.push_back(ask(loop, std::move(target), questions[i], deadline));
     asked.push_back(i);
   }
@@ -98,7 +99,7 @@ std::vector<Told> ask_postgres(net::Loop& loop, const std::vector<deploy::Door>&
   return out;
 }
 
-std::vector<Told> query_each(net::Loop& loop, const std::vector<deploy::Door>& connections,
+std::vector<Told> query_each(net::Loop& loop, const std::vector<deploy::ConnectionInfo>& connections,
                              const std::vector<std::string>& queries, Duration timeout) {
   return ask_postgres(loop, connections, std::vector(connections.size(), queries), timeout);
 }

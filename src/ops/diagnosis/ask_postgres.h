@@ -12,7 +12,8 @@
 namespace pgdba::ops {
 
 // The connection to a member without its login triggers, which could not write in a read-only session.
-deploy::Door inspection_connection(const deploy::Deployment& deployment, const wire::Sight& sight, size_t index);
+deploy::ConnectionInfo inspection_connection(const deploy::Deployment& deployment, const wire::Sight& cluster,
+                                             size_t index);
 
 struct Told {
   std::vector<std::optional<net::Rows>> answers;  // one for each question
@@ -21,11 +22,11 @@ struct Told {
   std::optional<double> ahead;  // seconds by which its clock is ahead of the local one
 };
 // `questions` has one list per connection. The results are in the same order, and are returned within `timeout`.
-std::vector<Told> ask_postgres(net::Loop& loop, const std::vector<deploy::Door>& doors,
-                               const std::vector<std::vector<std::string>>& questions, Duration patience);
+std::vector<Told> ask_postgres(net::Loop& loop, const std::vector<deploy::ConnectionInfo>& connections,
+                               const std::vector<std::vector<std::string>>& questions, Duration timeout);
 
 // Runs the same queries on each connection.
-std::vector<Told> query_each(net::Loop& loop, const std::vector<deploy::Door>& connections,
+std::vector<Told> query_each(net::Loop& loop, const std::vector<deploy::ConnectionInfo>& connections,
                              const std::vector<std::string>& queries, Duration timeout);
 
 inline std::string text_at(const net::Rows& rows, size_t row, std::string_view column) {

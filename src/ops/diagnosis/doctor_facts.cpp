@@ -66,9 +66,9 @@ void problem_facts(const deploy::FullSight& full, const std::string& reason, con
     std::erase_if(facts[doctor::kProblems], [](const Fact& problem) { return problem.is("text", "no leader"); });
 }
 
-void flow_facts(const Sight& sight, const Commands& commands, Facts& facts) {
+void flow_facts(const Sight& cluster, const Commands& commands, Facts& facts) {
   using Kind = wire::FlowProblem::Kind;
-  for (const wire::FlowProblem& problem : sight.flow_problems) {
+  for (const wire::FlowProblem& problem : cluster.flow_problems) {
     const char* kind = problem.kind == Kind::stalled ? "stalled" : problem.kind == Kind::commits ? "commits" : "sync";
     facts[doctor::kFlow].push_back(commands.row(problem.member).set("text", problem.text).set("kind", kind));
   }
@@ -115,8 +115,8 @@ std::string waits_for(const wire::NodeStatus& status) {
   return !status.pending_restart ? "" : out.empty() ? "names not reported" : join(out, ", ");
 }
 
-void member_facts(const Sight& sight, const Commands& commands, Facts& facts) {
-  for (const MemberSight& member : sight.members) {
+void member_facts(const Sight& cluster, const Commands& commands, Facts& facts) {
+  for (const MemberSight& member : cluster.members) {
     Fact fact = commands.row(member.name);
     if (member.status) fact.set("waits_for", waits_for(*member.status));
     if (member.lag_bytes) fact.set("lag_bytes", static_cast<double>(*member.lag_bytes));
@@ -137,16 +137,16 @@ std::string differing(const std::vector<std::pair<std::string, std::string>>& ve
 }
 
 // The leader itself reports failures of backups.
-void backup_facts(const Sight& sight, const std::string& config, const Commands& commands, Facts& facts) {
+void backup_facts(const Sight& cluster, const std::string& config, const Commands& commands, Facts& facts) {
   const auto json = wire::parse_json_value(config);
-  if (!json || !sight.leader_answers || !sight.leader_sight()->status->pgdba) return;
+  if (!json || !cluster.leader_answers || !cluster.leader_sight()->status->pgdba) return;
   const wire::JsonValue& parameters = (*json)["postgresql"]["parameters"];
   Fact fact = commands.row("");
   fact.set("archives", parameters.text("archive_command", "true") != "true" || !parameters["archive_library"].is_null()
                            ? "t"
                            : "f");
   const auto plan = wire::parse_backup_plan((*json)[wire::kBackupKey]);
-  const auto figures = wire::parse_json_value(sight.leader_sight()->status->pgdba->backup);
+  const auto figures = wire::parse_json_value(cluster.leader_sight()->status->pgdba->backup);
   const bool surveyed = plan && figures && !(*figures)["bytes"].is_null();
   if (plan && plan->enabled)
     fact.set("completed", !surveyed ? "unknown" : (*figures)["newest_backup"].is_null() ? "f" : "t");
@@ -159,10 +159,10 @@ void backup_facts(const Sight& sight, const std::string& config, const Commands&
   facts[doctor::kBackups].push_back(std::move(fact));
 }
 
-void cluster_facts(const Sight& sight, const std::string& config, const Commands& commands, Facts& facts) {
-  if (sight.answers == 0) return;
+void cluster_facts(const Sight& cluster, const std::string& config, const Commands& commands, Facts& facts) {
+  if (cluster.answers == 0) return;
   std::vector<std::pair<std::string, std::string>> programs, servers;
-  for (const MemberSight& member : sight.members) {
+  for (const MemberSight& member : cluster.members) {
     if (!member.status) continue;
     const wire::NodeStatus& status = *member.status;
     programs.emplace_back(member.name, status.pgdba ? status.pgdba->version : "Patroni " + status.patroni_version);
@@ -171,26 +171,27 @@ void cluster_facts(const Sight& sight, const std::string& config, const Commands
                            fmt::format("{}.{}", *status.server_version / 10000, *status.server_version % 10000));
   }
   Fact fact = commands.row("");
-  fact.set("members", static_cast<double>(sight.members.size())).set("paused", sight.pause ? "t" : "f");
+  fact.set("members", static_cast<double>(cluster.members.size())).set("paused", cluster.pause ? "t" : "f");
   fact.set("programs", differing(programs)).set("servers", differing(servers));
-  if (sight.standby_cluster()) return facts[doctor::kCluster].push_back(std::move(fact));  // no commits, no backups
-  if (sight.leader_answers && sight.leader_sight()->flow() == nullptr && wire::has_sync_candidate(sight))
-    fact.set("in_sync", static_cast<double>(std::ranges::count_if(sight.members, &MemberSight::in_sync)));
+  if (cluster.standby_cluster()) return facts[doctor::kCluster].push_back(std::move(fact));  // no commits, no backups
+  if (cluster.leader_answers && cluster.leader_sight()->flow() == nullptr && wire::has_sync_candidate(cluster))
+    fact.set("in_sync", static_cast<double>(std::ranges::count_if(cluster.members, &MemberSight::in_sync)));
   if (auto read = wire::parse_dynamic_config(config)) {
     fact.set("mode", read->config.synchronous_mode == model::SyncMode::off ? "off" : "on");
     const auto runs_pgdba = [](const MemberSight& member) { return member.status && member.status->pgdba; };
-    const auto is_remote = [&](const MemberSight& member) { return member.host != sight.members.front().host; };
-    if (std::ranges::all_of(sight.members, runs_pgdba) && std::ranges::any_of(sight.members, is_remote))
+    const auto is_remote = [&](const MemberSight& member) { return member.host != cluster.members.front().host; };
+    if (std::ranges::all_of(cluster.members, runs_pgdba) && std::ranges::any_of(cluster.members, is_remote))
       fact.set("replica_lease", read->config.failure_timeout > Duration{} ? "on" : "off");
   }
   facts[doctor::kCluster].push_back(std::move(fact));
-  backup_facts(sight, config, commands, facts);
+  backup_facts(cluster, config, commands, facts);
 }
 
 }  // namespace
 
-Commands::Commands(const Deployment& deployment, const Sight& sight, const std::vector<deploy::Door>& doors)
-    : deployment_(deployment), sight_(sight), doors_(doors), flag_(deployment.target().flag()) {
+Commands::Commands(const Deployment& deployment, const Sight& cluster,
+                   const std::vector<deploy::ConnectionInfo>& connections)
+    : deployment_(deployment), cluster_(cluster), connections_(connections), flag_(deployment.target().flag()) {
   if (deployment.target().name.empty()) flag_ = " --patroni-url " + join(deployment.target().endpoints(), ",");
 }
 
@@ -198,12 +199,12 @@ doctor::Fact Commands::row(const std::string& part) const {
   Fact out(part);
   const deploy::Hints hints = deployment_.hints(part);
   out.set("flag", flag_).set("start", hints.start);
-  out.set("logs", part.empty() ? deployment_.hints(sight_.leader.value_or("")).logs : hints.logs);
-  auto door = std::ranges::find(doors_, part, &deploy::Door::member);
-  if (door != doors_.end()) out.set("psql", door->psql);
-  if (const MemberSight* member = sight_.find(part)) {
+  out.set("logs", part.empty() ? deployment_.hints(cluster_.leader.value_or("")).logs : hints.logs);
+  auto connection = std::ranges::find(connections_, part, &deploy::ConnectionInfo::member);
+  if (connection != connections_.end()) out.set("psql", connection->psql);
+  if (const MemberSight* member = cluster_.find(part)) {
     if (!hints.data_dir.empty()) out.set("data_dir", hints.data_dir);
-    out.set("neighbours", static_cast<double>(std::ranges::count(sight_.members, member->host, &MemberSight::host)));
+    out.set("neighbours", static_cast<double>(std::ranges::count(cluster_.members, member->host, &MemberSight::host)));
   }
   return out;
 }
@@ -219,7 +220,7 @@ void status_facts(const deploy::FullSight& full, const std::string& config, cons
 
 void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& commands, Facts& facts) {
   const std::string lost = "etcd has no quorum";
-  const Sight& sight = full.sight;
+  const Sight& cluster = full.sight;
   // If etcd cannot be queried directly, the members' reports are used. A lock that has just expired does not count,
   // because etcd reported that expiry.
   const auto deaf = [&](const MemberSight& member) {
@@ -229,19 +230,19 @@ void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& c
            now - WallTime(std::chrono::seconds(*heard)) > (member.status->pgdba ? 10s : 30s);
   };
   Fact fact = commands.row("");
-  if (full.machine && std::ranges::find(sight.problems, lost) != sight.problems.end()) {
+  if (full.machine && std::ranges::find(cluster.problems, lost) != cluster.problems.end()) {
     const auto& etcd = full.machine->etcd;
     const auto frozen = std::ranges::find(etcd, "frozen", &deploy::EtcdSight::state);
     const bool all_run = !etcd.empty() && std::ranges::all_of(etcd, [](const deploy::EtcdSight& member) {
       return member.state == "running";
     });
-    const std::string verb = frozen != etcd.end() ? "thaw " + frozen->name
-                             : all_run            ? "logs " + etcd.front().name
-                             : sight.answers == 0 ? "up"
-                                                  : "start";
-    fact.set("text", lost).set("mend", "pgdba " + verb + commands.flag());
-  } else if (sight.answers > 0 && std::ranges::all_of(sight.members, deaf)) {
-    fact.set("text", lost + ", or the responding members cannot reach it").set("mend", commands.look_at_etcd());
+    const std::string verb = frozen != etcd.end()   ? "thaw " + frozen->name
+                             : all_run              ? "logs " + etcd.front().name
+                             : cluster.answers == 0 ? "up"
+                                                    : "start";
+    fact.set("text", lost).set("fix", "pgdba " + verb + commands.flag());
+  } else if (cluster.answers > 0 && std::ranges::all_of(cluster.members, deaf)) {
+    fact.set("text", lost + ", or the responding members cannot reach it").set("fix", commands.look_at_etcd());
   } else {
     return;
   }
@@ -255,14 +256,15 @@ void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& c
 
 void disk_facts(const deploy::LocalFiles& files, const Commands& commands, Facts& facts) {
   std::set<dev_t> seen;
-  for (const auto& [member, folder] : files.disks) {
+  for (const auto& [member, directory] : files.disks) {
     struct stat info {};
     struct statvfs disk {};
-    if (::stat(folder.c_str(), &info) != 0 || !seen.insert(info.st_dev).second || ::statvfs(folder.c_str(), &disk) != 0)
+    if (::stat(directory.c_str(), &info) != 0 || !seen.insert(info.st_dev).second ||
+        ::statvfs(directory.c_str(), &disk) != 0)
       continue;
     const double unit = static_cast<double>(disk.f_frsize);
     Fact fact = commands.row(member);
-    fact.set("place", folder)
+    fact.set("place", directory)
         .set("free", unit * static_cast<double>(disk.f_bavail))
         .set("total", unit * static_cast<double>(disk.f_blocks));
     facts[doctor::kDisks].push_back(std::move(fact));
@@ -280,25 +282,25 @@ void certificate_facts(const std::vector<deploy::CertificateExpiry>& certificate
 }
 
 // Compares with the median, because the local clock may be the wrong one.
-void clock_facts(const std::vector<deploy::Door>& doors, const std::vector<Told>& told, const Commands& commands,
-                 Facts& facts) {
+void clock_facts(const std::vector<deploy::ConnectionInfo>& connections, const std::vector<Told>& told,
+                 const Commands& commands, Facts& facts) {
   std::vector<double> all = {0};
   for (const Told& one : told) {
     if (one.ahead) all.push_back(*one.ahead);
   }
   std::ranges::sort(all);
   const double middle = all[all.size() / 2];
-  for (size_t i = 0; i < doors.size(); ++i) {
+  for (size_t i = 0; i < connections.size(); ++i) {
     if (told[i].ahead)
-      facts[doctor::kClocks].push_back(commands.row(doors[i].member).set("ahead", *told[i].ahead - middle));
+      facts[doctor::kClocks].push_back(commands.row(connections[i].member).set("ahead", *told[i].ahead - middle));
   }
 }
 
-void answer_facts(const std::string& query, const deploy::Door& door, const net::Rows& rows, const Commands& commands,
-                  Facts& facts) {
+void answer_facts(const std::string& query, const deploy::ConnectionInfo& connection, const net::Rows& rows,
+                  const Commands& commands, Facts& facts) {
   auto& table = facts[query];
   for (size_t row = 0; row < rows.size(); ++row) {
-    Fact fact = commands.row(door.member);
+    Fact fact = commands.row(connection.member);
     for (size_t column = 0; column < rows.columns().size(); ++column) {
       if (auto text = rows.text(row, column)) fact.set(rows.columns()[column], std::string(*text));
     }

@@ -15,7 +15,7 @@ namespace pgdba::ops {
 // Which commands fit this kind of cluster.
 class Commands {
  public:
-  Commands(const Deployment& deployment, const Sight& sight, const std::vector<deploy::Door>& doors);
+  Commands(const Deployment& deployment, const Sight& cluster, const std::vector<deploy::ConnectionInfo>& connections);
   // A row about a member or another part ("etcd1", "pooler"); empty: the cluster, whose logs are the leader's.
   [[nodiscard]] doctor::Fact row(const std::string& part) const;
   [[nodiscard]] const std::string& flag() const { return flag_; }
@@ -23,8 +23,8 @@ class Commands {
 
  private:
   const Deployment& deployment_;
-  const Sight& sight_;
-  const std::vector<deploy::Door>& doors_;
+  const Sight& cluster_;
+  const std::vector<deploy::ConnectionInfo>& connections_;
   std::string flag_;
 };
 
@@ -38,10 +38,10 @@ void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& c
 void certificate_facts(const std::vector<deploy::CertificateExpiry>& certificates, WallTime now,
                        const Commands& commands, doctor::Facts& facts);
 // `ahead`: the offset of each member's clock from the local one.
-void clock_facts(const std::vector<deploy::Door>& doors, const std::vector<Told>& told, const Commands& commands,
-                 doctor::Facts& facts);
+void clock_facts(const std::vector<deploy::ConnectionInfo>& connections, const std::vector<Told>& told,
+                 const Commands& commands, doctor::Facts& facts);
 // One query's answer of one member.
-void answer_facts(const std::string& query, const deploy::Door& door, const net::Rows& rows, const Commands& commands,
-                  doctor::Facts& facts);
+void answer_facts(const std::string& query, const deploy::ConnectionInfo& connection, const net::Rows& rows,
+                  const Commands& commands, doctor::Facts& facts);
 
 }  // namespace pgdba::ops

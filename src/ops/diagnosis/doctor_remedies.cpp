@@ -39,14 +39,14 @@ std::string setting_remedy(const MemberSight& member, const wire::BadSetting& ba
   return command_to_change(row, bad.source, bad.name, bad.replacement);
 }
 
-void ineffective_facts(const Sight& sight, const std::string& config, const model::DynamicConfig& parsed,
+void ineffective_facts(const Sight& status, const std::string& config, const model::DynamicConfig& parsed,
                        const Commands& commands, doctor::Facts& facts) {
   const auto add = [&](const std::string& path, const std::string& text, bool mistake) {
     facts[doctor::kIneffective].push_back(
         commands.row("").set("text", text).set("removal", path + "=null").set("mistake", mistake ? "t" : "f"));
   };
   const bool patroni = std::ranges::any_of(
-      sight.members, [](const MemberSight& member) { return !member.status || !member.status->pgdba; });
+      status.members, [](const MemberSight& member) { return !member.status || !member.status->pgdba; });
   const auto settings = wire::diff_config("{}", config);
   for (const wire::ConfigChange& setting : settings.value_or(std::vector<wire::ConfigChange>())) {
     const std::string problem = conf::stored_setting_problem(setting.path, setting.after, patroni);
@@ -61,10 +61,10 @@ void ineffective_facts(const Sight& sight, const std::string& config, const mode
 
 }  // namespace
 
-void add_remedy(const Sight& sight, const MemberSight& member, doctor::Fact& problem) {
+void add_remedy(const Sight& status, const MemberSight& member, doctor::Fact& problem) {
   if (!member.status) return;
   // The agent runs, so starting the member again would change nothing.
-  problem.set("start", sight.pause ? "pgdba cluster resume" + problem.text("flag") : problem.text("logs"));
+  problem.set("start", status.pause ? "pgdba cluster resume" + problem.text("flag") : problem.text("logs"));
   if (!member.status->pgdba) return;
   const wire::PgdbaStatus& own = *member.status->pgdba;
   const auto shows = [&](const std::string& text) {
@@ -77,16 +77,16 @@ void add_remedy(const Sight& sight, const MemberSight& member, doctor::Fact& pro
   } else if (!own.job.empty() && own.failure.empty()) {
     problem.set("state", "creating replica");
   } else if (shows(own.failure)) {
-    const bool can_clone = own.needs_reinit && sight.leader_answers && sight.leader != member.name;
+    const bool can_clone = own.needs_reinit && status.leader_answers && status.leader != member.name;
     problem.set("remedy",
                 can_clone ? doctor::fill("pgdba cluster reinit {member}{flag}", problem) : problem.text("logs"));
   }
 }
 
-void ineffective_setting_facts(const Sight& sight, const std::string& config, const Commands& commands,
+void ineffective_setting_facts(const Sight& status, const std::string& config, const Commands& commands,
                                doctor::Facts& facts) {
   if (const auto reading = wire::parse_dynamic_config(config))
-    ineffective_facts(sight, config, reading->config, commands, facts);
+    ineffective_facts(status, config, reading->config, commands, facts);
 }
 
 void setting_facts(const std::string& config, doctor::Facts& facts) {
@@ -108,23 +108,25 @@ void setting_facts(const std::string& config, doctor::Facts& facts) {
   }
 }
 
-doctor::Fact unchecked_fact(const deploy::Door& door, const Told& told, bool has_password, const Commands& commands) {
+doctor::Fact unchecked_fact(const deploy::ConnectionInfo& connection, const Told& told, bool has_password,
+                            const Commands& commands) {
   const auto reports = [&](const char* part) { return told.problem.find(part) != std::string::npos; };
   const bool full = reports("too many clients") || reports("remaining connection slots");
   const bool login = reports("password") || reports("pg_hba.conf") || reports("role \"") || reports("authentication");
-  const bool refused = !told.connected && door.closed.empty() && (full || has_password || (reports("FATAL") && !login));
+  const bool refused =
+      !told.connected && connection.closed.empty() && (full || has_password || (reports("FATAL") && !login));
   // A password file may have no entry for this server, which only libpq's message shows.
   const bool none_given =
-      (door.target.password.empty() && door.target.passfile.empty()) || reports("no password supplied");
+      (connection.target.password.empty() && connection.target.passfile.empty()) || reports("no password supplied");
   const bool no_credentials = !has_password && !told.connected && none_given;
-  doctor::Fact fact = commands.row(door.member);
+  doctor::Fact fact = commands.row(connection.member);
   fact.set("text", told.problem).set("refused", refused ? "t" : "f").set("no_credentials", no_credentials ? "t" : "f");
   if (full) {
     return fact.set("remedy", doctor::fill("pgdba cluster restart {member}{flag}   (disconnects its clients; connect "
                                            "them through the pooler, or raise max_connections)",
                                            fact));
   }
-  if (refused || (has_password && door.closed.empty())) return fact.set("remedy", fact.text("logs"));
+  if (refused || (has_password && connection.closed.empty())) return fact.set("remedy", fact.text("logs"));
   if (reports("on a data server"))
     return fact.set("remedy", fmt::format("sudo pgdba doctor{}   (on a data server)", commands.flag()));
   const bool needs_root = reports("sudo");

@@ -40,45 +40,49 @@ std::vector<std::string> questions_for(bool primary) {
 }
 
 // Avoids waiting for a member that is known not to run.
-void close_doors(Examination& seen) {
-  for (deploy::Door& door : seen.doors) {
-    const MemberSight* member = seen.full.sight.find(door.member);
+void skip_stopped_members(Examination& seen) {
+  for (deploy::ConnectionInfo& connection : seen.connections) {
+    const MemberSight* member = seen.full.sight.find(connection.member);
     const deploy::MachineSight* machine = seen.full.machine ? &*seen.full.machine : nullptr;
     if (!member || member->status || !machine) continue;
-    auto part = std::ranges::find(machine->nodes, door.member, &deploy::MachineSight::Part::name);
-    if (part != machine->nodes.end() && !part->running()) door.closed = "it is " + part->state;
+    auto part = std::ranges::find(machine->nodes, connection.member, &deploy::MachineSight::Part::name);
+    if (part != machine->nodes.end() && !part->running()) connection.closed = "it is " + part->state;
   }
 }
 
 // For any other member, `pgdba status` already reports a problem.
-bool should_accept_connections(const Sight& sight, const MemberSight& member) {
-  if (sight.leader == member.name) return sight.leader_answers;
+bool should_accept_connections(const Sight& status, const MemberSight& member) {
+  if (status.leader == member.name) return status.leader_answers;
   return member.replicates() && (!member.status->pgdba || member.status->pgdba->gate_open);
 }
 
-void ask_members(Context& context, Examination& seen, const Commands& commands, bool has_password, Duration patience) {
+void ask_members(Context& context, Examination& seen, const Commands& commands, bool has_password, Duration timeout) {
   std::vector<std::vector<std::string>> questions;
-  for (const deploy::Door& door : seen.doors) questions.push_back(questions_for(seen.full.sight.leader == door.member));
-  const auto told = ask_postgres(context.loop, seen.doors, questions, patience);
+  for (const deploy::ConnectionInfo& connection : seen.connections)
+    questions.push_back(questions_for(seen.full.sight.leader == connection.member));
+  const auto told = ask_postgres(context.loop, seen.connections, questions, timeout);
   for (size_t i = 0; i < told.size(); ++i) {
     for (size_t k = 0; k < questions[i].size(); ++k) {
-      if (told[i].answers[k]) answer_facts(questions[i][k], seen.doors[i], *told[i].answers[k], commands, seen.facts);
+      if (told[i].answers[k])
+        answer_facts(questions[i][k], seen.connections[i], *told[i].answers[k], commands, seen.facts);
     }
-    const MemberSight* member = seen.full.sight.find(seen.doors[i].member);
+    const MemberSight* member = seen.full.sight.find(seen.connections[i].member);
     const bool told_already = !member || !member->status;  // by note_silence()
     if (told[i].problem.empty() || told_already) continue;
     seen.unknown.push_back({member->name, "PostgreSQL: " + told[i].problem});
     if (should_accept_connections(seen.full.sight, *member))
-      seen.facts[doctor::kUnchecked].push_back(unchecked_fact(seen.doors[i], told[i], has_password, commands));
+      seen.facts[doctor::kUnchecked].push_back(unchecked_fact(seen.connections[i], told[i], has_password, commands));
   }
-  clock_facts(seen.doors, told, commands, seen.facts);
+  clock_facts(seen.connections, told, commands, seen.facts);
 }
 
 void dead_row_facts(net::Loop& loop, Examination& seen, const Commands& commands, Duration timeout) {
   if (seen.full.sight.standby_cluster()) return;
-  const auto primary = std::ranges::find(seen.doors, seen.full.sight.leader.value_or(""), &deploy::Door::member);
+  const auto primary =
+      std::ranges::find(seen.connections, seen.full.sight.leader.value_or(""), &deploy::ConnectionInfo::member);
   // A primary that could not be queried has been reported already.
-  if (primary == seen.doors.end() || std::ranges::count(seen.unknown, primary->member, &Unknown::member) > 0) return;
+  if (primary == seen.connections.end() || std::ranges::count(seen.unknown, primary->member, &Unknown::member) > 0)
+    return;
   const VacuumScan scan = scan_for_vacuum(loop, *primary, timeout);
   if (!scan.problem.empty()) seen.unknown.push_back({"", "dead rows: " + scan.problem});
   for (const VacuumCandidate& table : scan.tables) {
@@ -147,7 +151,7 @@ void note_silence(Examination& seen) {
 }
 
 // The leader lists the repository shortly after its election and after each backup.
-void await_backup_figures(Rest& rest, const Deployment& deployment, Examination& seen, Duration patience) {
+void await_backup_figures(Rest& rest, const Deployment& deployment, Examination& seen, Duration timeout) {
   const auto plan =
       wire::parse_backup_plan(wire::parse_json_value(seen.config).value_or(wire::JsonValue())[wire::kBackupKey]);
   const Wait wait(rest.loop().after(3s), 500ms);
@@ -157,7 +161,7 @@ void await_backup_figures(Rest& rest, const Deployment& deployment, Examination&
     const auto figures = wire::parse_json_value(own ? own->backup : "").value_or(wire::JsonValue());
     if (!own || !figures["newest_backup"].is_null() || !figures["problem"].is_null()) return;
     wait.sleep();
-    seen.full = deployment.status(rest, patience);
+    seen.full = deployment.status(rest, timeout);
   }
 }
 
@@ -175,20 +179,20 @@ bool has_unmarked_access_rules(const std::string& config) {
 }
 
 void add_findings_to_status(Examination& seen) {
-  Sight& sight = seen.full.sight;
+  Sight& status = seen.full.sight;
   const doctor::StatusFindings found = doctor::judge_for_status(seen.facts);
   if (std::ranges::count(found.problems, "disk", &doctor::Finding::check) > 0) {
     const auto repeats = [](const std::string& text) { return text.find(wire::kDiskIsFull) != std::string::npos; };
-    std::erase_if(sight.problems, repeats);
+    std::erase_if(status.problems, repeats);
     std::erase_if(seen.facts[doctor::kProblems], [&](const doctor::Fact& row) { return repeats(row.text("text")); });
   }
   const bool quorum_listed = std::ranges::any_of(
-      sight.problems, [](const std::string& text) { return text.starts_with("etcd has no quorum"); });
+      status.problems, [](const std::string& text) { return text.starts_with("etcd has no quorum"); });
   // A command can contain "|", which separates the performance data in the output of --check.
   for (const doctor::Finding& finding : found.problems) {
-    if (finding.check != "quorum" || !quorum_listed) sight.problems.push_back(finding.text + "; see pgdba doctor");
+    if (finding.check != "quorum" || !quorum_listed) status.problems.push_back(finding.text + "; see pgdba doctor");
   }
-  for (const doctor::Finding& finding : found.warnings) sight.warnings.push_back(finding.text + "; see pgdba doctor");
+  for (const doctor::Finding& finding : found.warnings) status.warnings.push_back(finding.text + "; see pgdba doctor");
 }
 
 // Everything that needs no SQL connection. `thorough` also waits for facts that are slow to get.
@@ -197,7 +201,7 @@ Examination examine_without_sql(Context& context, Rest& rest, const Deployment& 
   Examination seen;
   const WallTime asked_at = context.loop.wall_now();
   seen.full = deployment.status(rest, timeout);
-  const Sight& sight = seen.full.sight;
+  const Sight& status = seen.full.sight;
   seen.files = deployment.files();
   // These members have just responded.
   const auto metrics = fetch_config_and_metrics(rest, seen, std::max<Duration>(timeout, 2s));
@@ -205,10 +209,11 @@ Examination examine_without_sql(Context& context, Rest& rest, const Deployment& 
   deployment.check_etcd(context, seen.full, timeout);
   if (seen.full.quorum && !seen.full.quorum->unchecked.empty())
     seen.unknown.push_back({"", seen.full.quorum->unchecked});
-  for (size_t i = 0; i < sight.members.size(); ++i) seen.doors.push_back(inspection_connection(deployment, sight, i));
-  close_doors(seen);
-  const Commands commands(deployment, sight, seen.doors);
-  const std::string reason = why_nobody_leads(rest, deployment.target(), sight, timeout);
+  for (size_t i = 0; i < status.members.size(); ++i)
+    seen.connections.push_back(inspection_connection(deployment, status, i));
+  skip_stopped_members(seen);
+  const Commands commands(deployment, status, seen.connections);
+  const std::string reason = why_nobody_leads(rest, deployment.target(), status, timeout);
   status_facts(seen.full, seen.config, reason, commands, seen.facts);
   quorum_facts(seen.full, asked_at, commands, seen.facts);
   disk_facts(seen.files, commands, seen.facts);
@@ -221,13 +226,13 @@ Examination examine_without_sql(Context& context, Rest& rest, const Deployment& 
   }
   note_silence(seen);
   reported_disk_facts(metrics, deployment, commands, seen);
-  ineffective_setting_facts(sight, seen.config, commands, seen.facts);
+  ineffective_setting_facts(status, seen.config, commands, seen.facts);
   const bool generated = !seen.files.passfile.empty();
   if (thorough || (generated && etcd_responds(seen.full) && has_unmarked_access_rules(seen.config)))
-    access_facts(rest, sight, seen.config, commands.row(""), seen.facts);
+    access_facts(rest, status, seen.config, commands.row(""), seen.facts);
   if (!reason.empty()) seen.full.sight.problems.push_back(reason);
   add_findings_to_status(seen);
-  for (const MemberSight& member : sight.members) {
+  for (const MemberSight& member : status.members) {
     if (member.status && member.status->pgdba && !metrics.contains(member.name))
       seen.full.sight.warnings.push_back(
           fmt::format("could not check the disks of {}: GET /metrics failed", member.name));
@@ -237,7 +242,7 @@ Examination examine_without_sql(Context& context, Rest& rest, const Deployment& 
 
 }  // namespace
 
-Duration patience_for(std::optional<double> seconds) {
+Duration diagnosis_timeout(std::optional<double> seconds) {
   return seconds ? from_seconds(*seconds) : 2s;
 }
 
@@ -245,15 +250,15 @@ deploy::FullSight checked_status(Context& context, Rest& rest, const Deployment&
   return examine_without_sql(context, rest, deployment, timeout, false).full;
 }
 
-Examination examine(Context& context, Rest& rest, const Deployment& deployment, Duration patience) {
-  Examination seen = examine_without_sql(context, rest, deployment, patience, true);
-  const Sight& sight = seen.full.sight;
-  const Commands commands(deployment, sight, seen.doors);
-  ask_members(context, seen, commands, !seen.files.passfile.empty(), std::max<Duration>(patience, kLeastForPostgres));
-  external_write_facts(context.loop, deployment, commands, std::max<Duration>(patience, kLeastForPostgres), seen);
-  dead_row_facts(context.loop, seen, commands, std::max<Duration>(patience, kLeastForPostgres));
+Examination examine(Context& context, Rest& rest, const Deployment& deployment, Duration timeout) {
+  Examination seen = examine_without_sql(context, rest, deployment, timeout, true);
+  const Sight& status = seen.full.sight;
+  const Commands commands(deployment, status, seen.connections);
+  ask_members(context, seen, commands, !seen.files.passfile.empty(), std::max<Duration>(timeout, kLeastForPostgres));
+  external_write_facts(context.loop, deployment, commands, std::max<Duration>(timeout, kLeastForPostgres), seen);
+  dead_row_facts(context.loop, seen, commands, std::max<Duration>(timeout, kLeastForPostgres));
   setting_facts(seen.config, seen.facts);
-  explain_slots(sight, seen.config, seen.facts);
+  explain_slots(status, seen.config, seen.facts);
   return seen;
 }
 

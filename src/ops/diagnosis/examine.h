@@ -23,15 +23,15 @@ struct Examination {
   deploy::FullSight full;
   std::string config;  // JSON; empty: no member returned it
   deploy::LocalFiles files;
-  std::vector<deploy::Door> doors;
+  std::vector<deploy::ConnectionInfo> connections;
   doctor::Facts facts;
   std::vector<Unknown> unknown;
 };
 
 // The requested timeout, or 2 s: long enough that a busy member is not reported as unresponsive.
-Duration patience_for(std::optional<double> seconds);
+Duration diagnosis_timeout(std::optional<double> seconds);
 // The caller acts as the cluster's user.
-Examination examine(Context& context, Rest& rest, const Deployment& deployment, Duration patience);
+Examination examine(Context& context, Rest& rest, const Deployment& deployment, Duration timeout);
 // For `pgdba status`: the problems and warnings include the findings of all checks that need no SQL connection.
 deploy::FullSight checked_status(Context& context, Rest& rest, const Deployment& deployment, Duration timeout);
 

@@ -29,7 +29,7 @@ struct WriterScan {
   std::string problem;
 };
 
-WriterScan scan_databases(net::Loop& loop, deploy::Door primary, Duration timeout) {
+WriterScan scan_databases(net::Loop& loop, deploy::ConnectionInfo primary, Duration timeout) {
   const BootTime deadline = loop.after(timeout);
   const auto query = [&](const char* sql) {
     return ask_postgres(loop, {primary}, {{sql}}, std::max<Duration>(deadline - loop.now(), 1ms)).at(0);
@@ -116,8 +116,9 @@ Task<Result<std::vector<PoolerRecovery>>> query_consoles(net::Loop& loop, std::v
 void external_write_facts(net::Loop& loop, const Deployment& deployment, const Commands& commands, Duration timeout,
                           Examination& seen) {
   const auto connections = deployment.connections();
-  const auto primary = std::ranges::find(seen.doors, seen.full.sight.leader.value_or(""), &deploy::Door::member);
-  if (!connections || connections->poolers.empty() || primary == seen.doors.end()) return;
+  const auto primary =
+      std::ranges::find(seen.connections, seen.full.sight.leader.value_or(""), &deploy::ConnectionInfo::member);
+  if (!connections || connections->poolers.empty() || primary == seen.connections.end()) return;
   // A primary that could not be queried has been reported already.
   if (std::ranges::any_of(seen.unknown, [&](const auto& gap) { return gap.member == primary->member; })) return;
   const WriterScan scan = scan_databases(loop, *primary, timeout);

@@ -16,18 +16,18 @@ namespace {
 constexpr size_t kMostOfAReport = size_t{1} << 30;
 
 // A private temporary directory, which the destructor removes.
-class ScratchFolder {
+class ScratchDirectory {
  public:
-  ScratchFolder() {
+  ScratchDirectory() {
     const char* where = std::getenv("TMPDIR");
     path_ = std::string(where != nullptr && *where != '\0' ? where : "/tmp") + "/pgdba-report-XXXXXX";
     made_ = ::mkdtemp(path_.data()) != nullptr;
   }
-  ~ScratchFolder() {
+  ~ScratchDirectory() {
     if (made_) (void)os::remove_tree(path_);
   }
-  ScratchFolder(const ScratchFolder&) = delete;
-  ScratchFolder& operator=(const ScratchFolder&) = delete;
+  ScratchDirectory(const ScratchDirectory&) = delete;
+  ScratchDirectory& operator=(const ScratchDirectory&) = delete;
   [[nodiscard]] bool made() const { return made_; }
   [[nodiscard]] const std::string& path() const { return path_; }
 
@@ -38,7 +38,7 @@ class ScratchFolder {
 
 Result<std::string> pack(Context& context, const std::string& name, const std::vector<Part>& parts,
                          const doctor::Redactor& redactor) {
-  const ScratchFolder scratch;
+  const ScratchDirectory scratch;
   if (!scratch.made()) return tl::unexpected(os::errno_error(scratch.path()));
   for (const Part& part : parts) {
     const std::string path = scratch.path() + "/" + name + "/" + part.path;
@@ -69,9 +69,9 @@ Outcome<WrittenReport> write_report(Context& context, const ReportOptions& optio
   {
     const os::ActAs act(deployment.identity());
     Rest rest(context.loop, target.credentials, target.tls);
-    const Duration patience = patience_for(options.timeout_s);
+    const Duration timeout = diagnosis_timeout(options.timeout_s);
     learn_environment(redactor);  // before libpq's variables are forgotten
-    const Examination seen = examine(context, rest, deployment, patience);
+    const Examination seen = examine(context, rest, deployment, timeout);
     parts = render(deployment, seen);
     add_states(context, rest, seen, parts);
     add_files(deployment, parts);

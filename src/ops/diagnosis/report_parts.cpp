@@ -65,7 +65,7 @@ wire::JsonValue settings_json(const net::Rows& rows) {
 void add_answers(Context& context, const Examination& seen, std::vector<Part>& parts) {
   std::vector<std::string> questions;
   for (const Question& question : kQuestions) questions.emplace_back(question.sql);
-  const auto told = ask_postgres(context.loop, seen.doors, std::vector(seen.doors.size(), questions), 5s);
+  const auto told = ask_postgres(context.loop, seen.connections, std::vector(seen.connections.size(), questions), 5s);
   for (size_t i = 0; i < told.size(); ++i) {
     wire::JsonValue all;
     for (size_t k = 0; k < questions.size(); ++k) {
@@ -73,8 +73,8 @@ void add_answers(Context& context, const Examination& seen, std::vector<Part>& p
         all.set(kQuestions[k].name, k == 0 ? settings_json(*told[i].answers[k]) : rows_json(*told[i].answers[k]));
     }
     if (!told[i].problem.empty()) all.set("problem", told[i].problem);
-    parts.push_back(
-        {"postgresql/" + as_file_name(seen.doors[i].member) + ".json", wire::format_json_value(all), Part::Kind::json});
+    parts.push_back({"postgresql/" + as_file_name(seen.connections[i].member) + ".json", wire::format_json_value(all),
+                     Part::Kind::json});
   }
 }
 

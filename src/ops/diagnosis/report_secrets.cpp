@@ -35,9 +35,9 @@ void learn_passfile(const std::string& path, doctor::Redactor& redactor) {
   }
 }
 
-void learn_folder(const std::string& folder, doctor::Redactor& redactor) {
-  for (const std::string& name : os::list_folder(folder)) {
-    if (auto text = os::read_file(folder + "/" + name)) redactor.know(trim(*text));
+void learn_directory(const std::string& directory, doctor::Redactor& redactor) {
+  for (const std::string& name : os::list_folder(directory)) {
+    if (auto text = os::read_file(directory + "/" + name)) redactor.know(trim(*text));
   }
 }
 
@@ -78,7 +78,7 @@ void learn_secrets(const Target& target, const Examination& seen, const std::vec
                    doctor::Redactor& redactor) {
   learn_home(redactor);
   redactor.know(target.credentials.password.reveal());
-  learn_folder(seen.files.secrets_dir, redactor);
+  learn_directory(seen.files.secrets_dir, redactor);
   learn_passfile(seen.files.passfile, redactor);
   learn_pooler(seen.files.pooler_ini, redactor);
   for (const Part& part : parts) {

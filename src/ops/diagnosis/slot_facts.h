@@ -9,6 +9,6 @@
 namespace pgdba::ops {
 
 // Also removes the rows of inactive slots that pgdba advances itself. `config`: the dynamic configuration.
-void explain_slots(const Sight& sight, const std::string& config, doctor::Facts& facts);
+void explain_slots(const Sight& status, const std::string& config, doctor::Facts& facts);
 
 }  // namespace pgdba::ops

@@ -27,9 +27,9 @@ ORDER BY n_dead_tup DESC LIMIT 1000)";
 
 }  // namespace
 
-VacuumScan scan_for_vacuum(net::Loop& loop, const deploy::Door& primary, Duration timeout) {
+VacuumScan scan_for_vacuum(net::Loop& loop, const deploy::ConnectionInfo& primary, Duration timeout) {
   const BootTime deadline = loop.after(timeout);
-  deploy::Door connection = primary;
+  deploy::ConnectionInfo connection = primary;
   VacuumScan scan;
   const auto query = [&](const char* sql) {
     const Told result = query_each(loop, {connection}, {kUntrackedSession, sql}, timeout).at(0);

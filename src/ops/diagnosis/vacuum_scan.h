@@ -18,6 +18,6 @@ struct VacuumScan {
   std::string problem;                  // why the list may be incomplete
 };
 
-VacuumScan scan_for_vacuum(net::Loop& loop, const deploy::Door& primary, Duration timeout);
+VacuumScan scan_for_vacuum(net::Loop& loop, const deploy::ConnectionInfo& primary, Duration timeout);
 
 }  // namespace pgdba::ops

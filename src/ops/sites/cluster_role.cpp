@@ -24,8 +24,8 @@ wire::JsonValue standby_section(const ClusterRoleOptions& options) {
   return section;
 }
 
-bool leader_serves_as(const Sight& sight, model::Role role) {
-  const MemberSight* leader = sight.leader_sight();
+bool leader_serves_as(const Sight& cluster, model::Role role) {
+  const MemberSight* leader = cluster.leader_sight();
   if (leader == nullptr || !leader->status) return false;
   const wire::NodeStatus& status = *leader->status;
   const bool has_position = role == model::Role::primary ? status.primary.has_value() : status.replica.has_value();
@@ -65,7 +65,7 @@ Outcome<ClusterRoleChange> change_standby_section(ClusterAction& action, const C
     if (answer->status >= 300) return give_up(Exit::failed, client::message_of(*answer), action.status_command());
   }
   const model::Role role = promote ? model::Role::primary : model::Role::standby_leader;
-  const auto after = action.wait_until([&](const Sight& sight) { return leader_serves_as(sight, role); },
+  const auto after = action.wait_until([&](const Sight& cluster) { return leader_serves_as(cluster, role); },
                                        action.context.loop.after(from_seconds(options.timeout_s)));
   const char* name = promote ? "primary" : "standby leader";
   if (!after) {
@@ -96,8 +96,8 @@ Outcome<ClusterRoleChange> change_cluster_role(Context& context, const ClusterRo
   return ClusterRoleChange{false, action.before.leader.value_or("")};
 }
 
-Outcome<void> refuse_with_second_site(const Sight& sight, const std::string& reason, std::string hint) {
-  if (wire::site_status_of(sight).is_null()) return {};
+Outcome<void> refuse_with_second_site(const Sight& cluster, const std::string& reason, std::string hint) {
+  if (wire::site_status_of(cluster).is_null()) return {};
   if (hint.empty()) hint = "pgdba cluster unlink   on the primary site; afterwards, create the second site again";
   return give_up(Exit::refused, fmt::format("this cluster is one of two sites, and {}; nothing was changed", reason),
                  std::move(hint));

@@ -27,6 +27,6 @@ Outcome<ClusterRoleChange> change_cluster_role(Context& context, const ClusterRo
 Outcome<ClusterRoleChange> change_site_role(ClusterAction& action, const ClusterRoleOptions& options);
 
 // For operations that the other site could not follow.
-Outcome<void> refuse_with_second_site(const Sight& sight, const std::string& reason, std::string hint = {});
+Outcome<void> refuse_with_second_site(const Sight& status, const std::string& reason, std::string hint = {});
 
 }  // namespace pgdba::ops

@@ -47,7 +47,7 @@ class SiteRoleChanger {
   const ClusterRoleOptions& options_;
   Progress& progress_;
   wire::JsonValue order_;
-  Sight sight_;
+  Sight status_;
   Wait wait_{BootTime(), 200ms};
   ClusterRoleChange result_;
 };
@@ -56,8 +56,8 @@ class SiteRoleChanger {
 Outcome<wire::JsonValue> SiteRoleChanger::request() {
   wire::JsonValue waiting;
   waiting.set("result", "wait");
-  sight_ = action_.look_again();
-  const MemberSight* leader = sight_.leader_sight();
+  status_ = action_.look_again();
+  const MemberSight* leader = status_.leader_sight();
   if (leader == nullptr || !leader->status) return waiting.set("reason", "this site has no reachable leader");
   result_.leader = leader->name;
   const Duration timeout = options_.action == "demote" ? from_seconds(options_.timeout_s) + 30s : Duration(30s);
@@ -88,7 +88,7 @@ Outcome<void> SiteRoleChanger::confirm_change(const wire::JsonValue& site) {
   if (options_.action == "demote") return confirm("make this site a read-only standby of the other site");
   if (!options_.force) return confirm("make this site the primary site");
   progress_.say(describe_site_lag(site));
-  if (const auto& replica = sight_.leader_sight()->status->replica; replica && replica->replayed_timestamp)
+  if (const auto& replica = status_.leader_sight()->status->replica; replica && replica->replayed_timestamp)
     progress_.say(
         fmt::format("The last transaction replayed here committed at {}.", format_utc(*replica->replayed_timestamp)));
   progress_.warn("pgdba cannot stop the other site. If it is running, it accepts writes until it reaches this site");

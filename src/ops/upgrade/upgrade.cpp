@@ -25,7 +25,7 @@ std::string upgrade_activity(const model::Upgrade& record) {
 
 // After a failure, the next upgrade removes it.
 void drop_unused_stanza(UpgradeSession& session) {
-  const MemberSight* source = session.sight().find(session.record.source);
+  const MemberSight* source = session.status().find(session.record.source);
   if (source == nullptr || !session.site.plan || !session.site.plan->enabled) return;
   if (const auto dropped = session.site.run(*source, job("drop_stanza")); !dropped)
     session.progress().warn("an empty stanza may remain in the repository: " + dropped.error().text);
@@ -44,7 +44,7 @@ Outcome<void> await_upgrade_decision(UpgradeSession& session) {
       shown_at = loop.now();
     }
     if (session.request(source, "state")) answered_at = loop.now();
-    for (const std::string& other : session.sight().names()) {
+    for (const std::string& other : session.status().names()) {
       if (loop.now() < answered_at + 2s || (other != source && session.request(other, "state"))) break;
     }
     if (session.record.id != id)
@@ -174,8 +174,8 @@ Outcome<UpgradeSummary> upgrade(Context& context, const UpgradeOptions& options)
   return summary;
 }
 
-Outcome<void> refuse_during_upgrade(const Sight& sight) {
-  for (const MemberSight& member : sight.members) {
+Outcome<void> refuse_during_upgrade(const Sight& status) {
+  for (const MemberSight& member : status.members) {
     const std::string situation = member.status && member.status->pgdba ? member.status->pgdba->situation_name : "";
     if (situation == wire::kKeptBack || situation == wire::kUpgrading)
       return give_up(Exit::refused, "a major upgrade is not finished; nothing was changed",

@@ -44,7 +44,7 @@ Outcome<void> complete_rollback(UpgradeSession& session) {
   auto started = session.wait_for_members(record.from, "");
   if (started) session.progress().phase(fmt::format("all members run PostgreSQL {} again", record.from));
   Outcome<void> done;
-  if (const MemberSight* kept = session.sight().find(record.kept); kept != nullptr && kept->status) {
+  if (const MemberSight* kept = session.status().find(record.kept); kept != nullptr && kept->status) {
     const auto restored = session.site.run(*kept, job("restore_passwords").set("id", record.id));
     if (restored) session.add_warnings(*restored);
     if (!restored && !is_unsupported(restored.error()))
@@ -62,13 +62,13 @@ Outcome<void> complete_rollback(UpgradeSession& session) {
 Outcome<void> request_rollback(UpgradeSession& session) {
   const model::Upgrade& record = session.record;
   Progress& progress = session.progress();
-  const MemberSight* kept = session.sight().find(record.kept);
+  const MemberSight* kept = session.status().find(record.kept);
   if (kept == nullptr || !kept->status)
     return give_up(Exit::refused, record.kept + " has the old data, but its agent is not running", "pgdba status");
   if (!kept->status->tags.may_lead())
     return give_up(Exit::refused,
                    record.kept + " has the old data, but cannot be promoted; remove its nofailover tag first");
-  if (session.sight().pause) return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
+  if (session.status().pause) return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
   if (auto rehearsed = rehearse_rollback(session, *kept); !rehearsed) return rehearsed;
   if (const std::string repository = abandoned_repository(session); !repository.empty()) {
     session.add_warning(
@@ -126,7 +126,7 @@ Outcome<void> finish_upgrade(UpgradeSession& session) {
     return give_up(Exit::refused, "there is no upgrade to finish", "pgdba status");
   if (record.phase != model::Upgrade::Phase::finished) {
     if (cancels) session.progress().warn("this cancels the rollback that is in progress");
-    if (!cancels && !session.sight().leader_answers)
+    if (!cancels && !session.status().leader_answers)
       return give_up(Exit::refused, "the new version has no primary, so the old data may still be needed",
                      "pgdba status");
     const std::string what = fmt::format(

@@ -31,20 +31,20 @@ Outcome<JsonValue> upgrade_settings(const UpgradeSession& session) {
 
 // The replicas that can be synchronous and take over are needed on the new version.
 Outcome<std::string> choose_kept_member(const UpgradeSession& session) {
-  const Sight& sight = session.sight();
+  const Sight& status = session.status();
   if (const std::string& wanted = session.options.keep; !wanted.empty()) {
     if (const auto member = session.site.action->member(wanted); !member) return tl::unexpected(member.error());
-    if (sight.members.size() < 3 || wanted == sight.leader)
+    if (status.members.size() < 3 || wanted == status.leader)
       return give_up(Exit::refused, "--keep requires a replica of a cluster with at least three members");
     return wanted;
   }
-  if (sight.members.size() < 3) return std::string();
+  if (status.members.size() < 3) return std::string();
   const auto importance = [&](const MemberSight& member) {
     const model::Tags tags = member.status ? member.status->tags : model::Tags();
-    return std::tuple(member.name == sight.leader, model::may_be_synchronous(tags), tags.may_lead(),
+    return std::tuple(member.name == status.leader, model::may_be_synchronous(tags), tags.may_lead(),
                       tags.failover_priority);
   };
-  return std::ranges::min_element(sight.members.rbegin(), sight.members.rend(), {}, importance)->name;
+  return std::ranges::min_element(status.members.rbegin(), status.members.rend(), {}, importance)->name;
 }
 
 // A rollback restores the whole backup plan, because only the old stanza accepts WAL of the old cluster.
@@ -65,11 +65,11 @@ void set_upgrade_patches(UpgradeSession& session, const JsonValue& settings, con
 
 Outcome<void> plan_upgrade(UpgradeSession& session) {
   const UpgradeOptions& options = session.options;
-  const Sight& sight = session.sight();
+  const Sight& status = session.status();
   if (auto primary = require_primary(*session.site.action, "upgrade PostgreSQL"); !primary) return primary;
-  if (sight.pause) return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
-  if (!sight.healthy())
-    return give_up(Exit::refused, "the cluster must be healthy: " + join(sight.problems, "; "), "pgdba doctor");
+  if (status.pause) return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
+  if (!status.healthy())
+    return give_up(Exit::refused, "the cluster must be healthy: " + join(status.problems, "; "), "pgdba doctor");
   const auto settings = upgrade_settings(session);
   if (!settings) return tl::unexpected(settings.error());
   const auto kept = choose_kept_member(session);
@@ -81,11 +81,11 @@ Outcome<void> plan_upgrade(UpgradeSession& session) {
   record.id = backup::random_word() + backup::random_word();
   record.from = session.summary.from;
   record.to = options.to;
-  record.source = sight.leader.value_or("");
+  record.source = status.leader.value_or("");
   record.kept = *kept;
   record.terminate_clients = options.terminate_clients;
   std::map<std::string, std::vector<std::string>> failures;  // the members, by message
-  for (const MemberSight& member : sight.members) {
+  for (const MemberSight& member : status.members) {
     if (!member.status) return give_up(Exit::refused, member.name + " cannot be queried from this host");
     const std::string bin_dir = options.bin_dir.empty() ? "" : os::absolute(options.bin_dir);
     session.progress().phase("checking " + member.name);
@@ -121,13 +121,13 @@ Outcome<void> start_upgrade(UpgradeSession& session) {
   set_upgrade_patches(session, settings, stanza);
   JsonValue order = job("prepare").set("bin_dir", record.members.at(record.source).bin_dir).set("set", settings);
   if (session.site.plan && session.site.plan->enabled) order.set("new_stanza", stanza);
-  const MemberSight& leader = *session.sight().find(record.source);
+  const MemberSight& leader = *session.status().find(record.source);
   session.progress().phase(fmt::format("preparing PostgreSQL {}", record.to));
   const auto prepared = session.site.run(leader, order);
   if (!prepared) return tl::unexpected(prepared.error());
   session.add_warnings(*prepared);
   record.new_system = prepared->text("new_system");
-  for (const MemberSight& member : session.sight().members) {
+  for (const MemberSight& member : session.status().members) {
     if (member.name == leader.name) continue;
     const auto done = session.site.run(member, order);
     if (!done) return tl::unexpected(done.error());

@@ -11,13 +11,13 @@ namespace pgdba::ops {
 namespace {
 
 // Empty: there is nothing to wait for.
-std::string awaited_member(const Sight& sight, int major, const std::vector<std::string>& names) {
-  if (!sight.leader_answers) return "waiting for a primary";
-  for (const MemberSight& member : sight.members) {
-    const bool leads = member.name == sight.leader;
+std::string awaited_member(const Sight& status, int major, const std::vector<std::string>& names) {
+  if (!status.leader_answers) return "waiting for a primary";
+  for (const MemberSight& member : status.members) {
+    const bool leads = member.name == status.leader;
     if (!leads && std::ranges::count(names, member.name) == 0) continue;
     const bool runs = member.status && member.status->server_version.value_or(0) / 10000 == major;
-    if (runs && (leads || (member.replicates() && !sight.soon_in_sync(member)))) continue;
+    if (runs && (leads || (member.replicates() && !status.soon_in_sync(member)))) continue;
     const std::string cause = member.status && member.status->pgdba ? member.status->pgdba->failure : "";
     return fmt::format("waiting for {} ({})", member.name, cause.empty() ? member.state : cause);
   }
@@ -25,13 +25,13 @@ std::string awaited_member(const Sight& sight, int major, const std::vector<std:
 }
 
 // A leader that was alone commits without a standby until it has added one to the sync set.
-bool awaits_synchronous_standby(const Sight& sight, const wire::JsonValue& config) {
+bool awaits_synchronous_standby(const Sight& status, const wire::JsonValue& config) {
   const auto reading = wire::parse_dynamic_config(wire::format_json_value(config));
   if (!reading || reading->config.synchronous_mode == model::SyncMode::off) return false;
   const auto eligible = [&](const MemberSight& member) {
-    return member.state == "streaming" && sight.may_be_synchronous(member);
+    return member.state == "streaming" && status.may_be_synchronous(member);
   };
-  return std::ranges::any_of(sight.members, eligible) && std::ranges::none_of(sight.members, &MemberSight::in_sync);
+  return std::ranges::any_of(status.members, eligible) && std::ranges::none_of(status.members, &MemberSight::in_sync);
 }
 
 }  // namespace

@@ -14,7 +14,7 @@ struct UpgradeSession {
   UpgradeSummary summary{};
 
   [[nodiscard]] Progress& progress() const { return site.action->context.progress; }
-  [[nodiscard]] const Sight& sight() const { return site.action->before; }
+  [[nodiscard]] const Sight& status() const { return site.action->before; }
   // Sends a request about `record` to a member, and updates `record` from the response.
   Outcome<void> request(const std::string& member, const char* kind);
   void add_warning(const std::string& text);

@@ -33,14 +33,14 @@ constexpr Duration kGapCheck =
 constexpr int kRefusalsInARow =
     3;  // after that the command itself is probably failing, so the remaining files are skipped
 
-std::string folder(const Layout& layout) {
+std::string unarchived_directory(const Layout& layout) {
   return layout.in_state("unarchived");
 }
 std::string last_child(const Layout& layout) {
-  return folder(layout) + "/command.pid";
+  return unarchived_directory(layout) + "/command.pid";
 }
 std::string last_words(const Layout& layout) {
-  return folder(layout) + "/command.log";
+  return unarchived_directory(layout) + "/command.log";
 }
 
 // A setting as PostgreSQL would read it now, from all its files.
@@ -184,8 +184,8 @@ Task<void> Archiver::wait_for_the_last_agents() {
 // The shell takes the mark away itself, so that a success counts whatever has become of this agent meanwhile.
 Task<Result<void>> Archiver::run_command(std::string name, std::string command) {
   const Layout& layout = server_.settings().layout;
-  const std::string path = folder(layout) + "/" + name;
-  const std::string mark = folder(layout) + "/archive_status/" + name;
+  const std::string path = unarchived_directory(layout) + "/" + name;
+  const std::string mark = unarchived_directory(layout) + "/archive_status/" + name;
   // Into a file: a pipe would end with this agent, and the command with its next word.
   net::ProcessSpec spec =
       shell(layout, fmt::format("( {}\n) && mv '{}.ready' '{}.done'", fill_command(command, path, name), mark, mark));
@@ -211,7 +211,7 @@ Task<Result<void>> Archiver::run_command(std::string name, std::string command) 
 
 // A command that refuses to overwrite fails for a file that PostgreSQL has archived just before it was killed.
 Task<bool> Archiver::is_archived(std::string name) {
-  co_return co_await archive_has(server_, name, folder(server_.settings().layout) + "/" + name);
+  co_return co_await archive_has(server_, name, unarchived_directory(server_.settings().layout) + "/" + name);
 }
 
 Task<Result<void>> Archiver::archive(std::string name) {
@@ -237,7 +237,8 @@ void Archiver::give_up_old(const std::vector<std::string>& names) {
   for (const std::string& name : names) {
     if (name.ends_with(".history")) continue;  // small, and no recovery reaches its timeline without it
     struct stat mark {};
-    if (::stat(fmt::format("{}/archive_status/{}.ready", folder(layout), name).c_str(), &mark) != 0) continue;
+    if (::stat(fmt::format("{}/archive_status/{}.ready", unarchived_directory(layout), name).c_str(), &mark) != 0)
+      continue;
     if (std::time(nullptr) - mark.st_mtime < std::chrono::duration_cast<std::chrono::seconds>(kKept).count()) continue;
     log::error(kLog,
                "gave up archiving after {} days; {} is missing from the archive unless it was archived by other means",

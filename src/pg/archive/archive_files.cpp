@@ -34,9 +34,9 @@ std::string mark_of(const Layout& layout, const std::string& name, std::string_v
   return aside(layout, "archive_status/" + name + std::string(what));
 }
 
-std::vector<std::string> marked(const std::string& folder, std::string_view what = kReady) {
+std::vector<std::string> marked(const std::string& directory, std::string_view what = kReady) {
   std::vector<std::string> out;
-  for (const std::string& name : os::list_folder(folder)) {
+  for (const std::string& name : os::list_folder(directory)) {
     if (name.ends_with(what)) out.emplace_back(name.substr(0, name.size() - what.size()));
   }
   auto is_history = [](const std::string& name) { return name.ends_with(".history"); };

@@ -59,14 +59,14 @@ bool stays_behind(std::string_view name) {
 
 Result<void> append_file(std::string& out, const std::string& path, int depth);
 
-Result<void> append_folder(std::string& out, const std::string& folder, int depth) {
+Result<void> append_directory(std::string& out, const std::string& directory, int depth) {
   std::error_code error;
   std::vector<std::string> names;
-  for (const fs::directory_entry& entry : fs::directory_iterator(folder, error)) {
+  for (const fs::directory_entry& entry : fs::directory_iterator(directory, error)) {
     const std::string name = entry.path().filename();
     if (name.ends_with(".conf") && !name.starts_with('.') && !entry.is_directory(error)) names.push_back(entry.path());
   }
-  if (error) return fail(Errc::unavailable, fmt::format("{}: {}", folder, error.message()));
+  if (error) return fail(Errc::unavailable, fmt::format("{}: {}", directory, error.message()));
   std::ranges::sort(names);
   for (const std::string& name : names) {
     if (auto done = append_file(out, name, depth); !done) return done;
@@ -89,7 +89,7 @@ Result<void> append_file(std::string& out, const std::string& path, int depth) {
     if (setting->name == "include_if_exists" && !os::target_exists(target)) continue;
     out += fmt::format("# {}\n", target);
     auto done =
-        setting->name == "include_dir" ? append_folder(out, target, depth + 1) : append_file(out, target, depth + 1);
+        setting->name == "include_dir" ? append_directory(out, target, depth + 1) : append_file(out, target, depth + 1);
     if (!done) return done;
   }
   return {};
@@ -145,9 +145,9 @@ OwnFiles find_own_files(const Layout& layout, const std::string& config_dir) {
   if (out.config_file.empty()) return out;
   auto text = with_includes(out.config_file);
   auto raw = os::read_data_file(out.config_file);
-  const std::string folder = os::folder_of(out.config_file);
-  out.hba_file = raw ? setting_in(*raw, "hba_file").value_or(folder + "/pg_hba.conf") : "";
-  out.ident_file = raw ? setting_in(*raw, "ident_file").value_or(folder + "/pg_ident.conf") : "";
+  const std::string directory = os::folder_of(out.config_file);
+  out.hba_file = raw ? setting_in(*raw, "hba_file").value_or(directory + "/pg_hba.conf") : "";
+  out.ident_file = raw ? setting_in(*raw, "ident_file").value_or(directory + "/pg_ident.conf") : "";
   return out;
 }
 
@@ -155,8 +155,9 @@ std::string own_socket_folders(const Layout& layout, const std::string& custom_c
   auto base = custom_conf.empty() ? os::read_data_file(layout.base_conf())
                                   : with_includes(fs::path(layout.data_dir) / custom_conf);
   std::vector<std::string> usable;
-  for (const std::string& folder : split(base ? setting_in(*base, "unix_socket_directories").value_or("") : "", ',')) {
-    const std::string path(trim(folder));
+  for (const std::string& directory :
+       split(base ? setting_in(*base, "unix_socket_directories").value_or("") : "", ',')) {
+    const std::string path(trim(directory));
     if (path.starts_with('/') && path != layout.run_dir && ::access(path.c_str(), W_OK | X_OK) == 0)
       usable.push_back(path);
   }

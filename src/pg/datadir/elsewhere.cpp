@@ -51,8 +51,8 @@ std::string real(const std::string& path) {
   return error ? path : out.string();
 }
 
-bool is_inside(const std::string& path, const std::string& folder) {
-  return (path + "/").starts_with(folder + "/");
+bool is_inside(const std::string& path, const std::string& directory) {
+  return (path + "/").starts_with(directory + "/");
 }
 
 // The names that PostgreSQL uses in a tablespace and in pg_wal. Any other file belongs to the operator.
@@ -66,10 +66,10 @@ bool is_of_wal(const std::string& name) {
          name == kToken;
 }
 
-Result<std::vector<std::string>> names_in(const std::string& folder) {
+Result<std::vector<std::string>> names_in(const std::string& directory) {
   int error = 0;
-  std::vector<std::string> out = os::list_folder(folder, &error);
-  if (error != 0) return fail(Errc::denied, fmt::format("cannot read {}: {}", folder, std::strerror(error)));
+  std::vector<std::string> out = os::list_folder(directory, &error);
+  if (error != 0) return fail(Errc::denied, fmt::format("cannot read {}: {}", directory, std::strerror(error)));
   return out;
 }
 
@@ -86,20 +86,20 @@ std::string identity_of(const std::string& path) {
 
 // The member's key and the tablespace directories that it has filled. A tablespace that was dropped and recreated has a
 // different directory, which replay created, possibly on several nodes at once.
-std::string token_for(const std::string& key, const std::string& folder) {
+std::string token_for(const std::string& key, const std::string& directory) {
   std::string out = key + "\n";
-  auto names = names_in(folder);
+  auto names = names_in(directory);
   if (!names) return out;
   std::ranges::sort(*names);
   for (const std::string& name : *names) {
-    if (name.starts_with("PG_")) out += fmt::format("{} {}\n", name, identity_of(folder + "/" + name));
+    if (name.starts_with("PG_")) out += fmt::format("{} {}\n", name, identity_of(directory + "/" + name));
   }
   return out;
 }
 
 // Certainly this member's: named after it, in its state_dir, or filled by it and signed.
-bool is_own(const Layout& layout, const std::string& folder) {
-  const std::string key = member_key(layout), where = real(folder);
+bool is_own(const Layout& layout, const std::string& directory) {
+  const std::string key = member_key(layout), where = real(directory);
   if (where.ends_with("/" + key) || where.ends_with("." + key) || is_inside(where, real(layout.state_dir))) return true;
   auto token = os::read_data_file(where + "/" + std::string(kToken), 4096);
   if (!token || !token->starts_with(key + "\n")) return false;
@@ -111,13 +111,13 @@ bool is_own(const Layout& layout, const std::string& folder) {
 }
 
 // The token goes last: a removal that was interrupted can be repeated.
-Result<void> empty_own(const std::string& folder) {
-  auto names = names_in(folder);
+Result<void> empty_own(const std::string& directory) {
+  auto names = names_in(directory);
   if (!names) return tl::unexpected(names.error());
   std::ranges::stable_partition(*names, [](const std::string& name) { return name != kToken; });
   for (const std::string& name : *names) {
     if (!is_of_tablespace(name) && !is_of_wal(name)) continue;
-    if (auto removed = remove(folder + "/" + name); !removed) return removed;
+    if (auto removed = remove(directory + "/" + name); !removed) return removed;
   }
   return {};
 }
@@ -201,10 +201,10 @@ std::vector<std::string> folders_elsewhere(const Layout& layout) {
 std::string member_key(const Layout& layout) {
   char host[256] = {};
   ::gethostname(host, sizeof host - 1);
-  const std::string folder = real(layout.state_dir);
+  const std::string directory = real(layout.state_dir);
   struct stat info {};
-  ::stat(folder.c_str(), &info);
-  const std::string all = fmt::format("{}\n{}\n{}", host, folder, info.st_ino);
+  ::stat(directory.c_str(), &info);
+  const std::string all = fmt::format("{}\n{}\n{}", host, directory, info.st_ino);
   return fmt::format("{}{:08x}{:08x}", kPrefix, path_hash(all), path_hash("again\n" + all));
 }
 
@@ -262,10 +262,11 @@ Result<std::string> take_folder(const Layout& layout, const std::string& wanted,
   return take_own(same_disk && ::access(above.c_str(), W_OK | X_OK) == 0 ? base + "." + key : base + "/" + key);
 }
 
-Result<void> sign_elsewhere(const Layout& layout, const std::vector<std::string>& folders) {
-  for (const std::string& folder : folders) {
-    if (is_own(layout, folder)) continue;
-    if (auto done = os::write_durably(folder + "/" + std::string(kToken), token_for(member_key(layout), folder)); !done)
+Result<void> sign_elsewhere(const Layout& layout, const std::vector<std::string>& directories) {
+  for (const std::string& directory : directories) {
+    if (is_own(layout, directory)) continue;
+    if (auto done = os::write_durably(directory + "/" + std::string(kToken), token_for(member_key(layout), directory));
+        !done)
       return done;
   }
   return {};
@@ -315,9 +316,9 @@ Result<void> remember_waldir(const Layout& layout) {
 }
 
 Result<void> allow_tablespaces(const Layout& layout, bool allowed, bool recovering) {
-  const std::string folder = layout.in_data("pg_tblspc");
+  const std::string directory = layout.in_data("pg_tblspc");
   struct stat info {};
-  if (::stat(folder.c_str(), &info) != 0) return {};  // no data directory yet
+  if (::stat(directory.c_str(), &info) != 0) return {};  // no data directory yet
   if (!allowed && recovering) {
     const std::string own = real(layout.state_dir);
     auto links = links_of(layout);
@@ -326,13 +327,13 @@ Result<void> allow_tablespaces(const Layout& layout, bool allowed, bool recoveri
   }
   const mode_t mode = info.st_mode & 07777;
   const mode_t wanted = allowed ? mode | S_IWUSR : mode & ~static_cast<mode_t>(S_IWUSR | S_IWGRP | S_IWOTH);
-  if (mode == wanted || ::chmod(folder.c_str(), wanted) == 0) return {};
-  return os::fail_errno(Errc::denied, "cannot change the mode of " + folder);
+  if (mode == wanted || ::chmod(directory.c_str(), wanted) == 0) return {};
+  return os::fail_errno(Errc::denied, "cannot change the mode of " + directory);
 }
 
-std::vector<std::string> mounted_below(const std::string& folder) {
+std::vector<std::string> mounted_below(const std::string& directory) {
   std::vector<std::string> out;
-  const std::string where = real(folder);
+  const std::string where = real(directory);
   std::ifstream mounts("/proc/self/mountinfo");
   for (std::string line; std::getline(mounts, line);) {
     std::vector<std::string> words = split(line, ' ');

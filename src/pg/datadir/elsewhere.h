@@ -40,7 +40,7 @@ std::string describe_left(const std::vector<std::string>& left, bool shared_mach
 // state_dir is replaced by state_dir/elsewhere/<label>. denied: it cannot be created.
 Result<std::string> take_folder(const Layout& layout, const std::string& wanted, std::string_view label);
 // Writes the token to directories that this member has just filled.
-Result<void> sign_elsewhere(const Layout& layout, const std::vector<std::string>& folders);
+Result<void> sign_elsewhere(const Layout& layout, const std::vector<std::string>& directories);
 // Before pg_rewind: returns the directories that this member owns. pg_rewind deletes files that its source lacks, so
 // their tokens must be written again. invalid: one of them contains another member's directory, so pg_rewind must not
 // run.
@@ -60,7 +60,7 @@ Result<void> remember_waldir(const Layout& layout);
 Result<void> allow_tablespaces(const Layout& layout, bool allowed, bool recovering);
 
 // The mount points below a directory. They do not belong to it and cannot be removed with it.
-std::vector<std::string> mounted_below(const std::string& folder);
+std::vector<std::string> mounted_below(const std::string& directory);
 
 // The arguments for pg_basebackup or initdb: `options`, with external directories replaced by ones that may be filled.
 // `tablespaces`: of the source. An external pg_wal keeps its location.

@@ -78,7 +78,7 @@ void set_tablespaces_aside(const Layout& layout) {
       if (name.starts_with(version) && !name.ends_with(".failed")) ours.push_back(inner.path());
     }
   }
-  for (const fs::path& folder : ours) (void)rename_failed(folder, ".");
+  for (const fs::path& directory : ours) (void)rename_failed(directory, ".");
 }
 
 }  // namespace

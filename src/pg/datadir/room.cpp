@@ -14,10 +14,10 @@ namespace {
 
 namespace fs = std::filesystem;
 
-uint64_t folder_size(const std::string& folder) {
+uint64_t directory_size(const std::string& directory) {
   uint64_t bytes = 0;
   std::error_code error;
-  for (fs::recursive_directory_iterator at(folder, fs::directory_options::skip_permission_denied, error), end;
+  for (fs::recursive_directory_iterator at(directory, fs::directory_options::skip_permission_denied, error), end;
        !error && at != end; at.increment(error)) {
     struct stat info {};
     if (::lstat(at->path().c_str(), &info) == 0) bytes += static_cast<uint64_t>(info.st_blocks) * 512;
@@ -40,7 +40,7 @@ Result<void> room_for(const std::string& data_dir, uint64_t need) {
   if (::statvfs(data_dir.c_str(), &disk) != 0) return {};
   const uint64_t unused = static_cast<uint64_t>(disk.f_bavail) * disk.f_frsize;
   if (unused >= need) return {};
-  const uint64_t old = folder_size(data_dir);
+  const uint64_t old = directory_size(data_dir);
   if (unused + old >= need) return {};
   return fail(Errc::unavailable,
               fmt::format("not enough disk space for a clone: the source has {}, but the disk of {} would have only {} "

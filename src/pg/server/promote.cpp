@@ -60,8 +60,8 @@ Task<void> Server::rehearse_promotion(BootTime deadline) {
 // it begins, and after a reload when it comes to rest. Its wait event shows that it has begun, or that it rests.
 Task<Result<void>> Server::end_sessions_that_would_not_wait(BootTime deadline) {
   const std::string sql = sessions_question(had_no_sync_names_);
-  for (const BootTime patience = loop_.after(kCheckpointerAnswers); loop_.now() < deadline;) {
-    std::string ends = loop_.now() >= patience ? "true" : "false";
+  for (const BootTime limit = loop_.after(kCheckpointerAnswers); loop_.now() < deadline;) {
+    std::string ends = loop_.now() >= limit ? "true" : "false";
     auto left = co_await query(sql, with(std::move(ends)), deadline);
     if (!left) co_return tl::unexpected(std::move(left.error()).context("while promoting"));
     if (left->integer(0, "sessions") == 0) co_return Result<void>{};
@@ -97,7 +97,7 @@ Task<Result<void>> Server::leave_recovery(uint32_t timeline, BootTime deadline) 
 }
 
 Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, BootTime deadline) {
-  const BootTime patience = std::min(deadline, loop_.after(2s));
+  const BootTime limit = std::min(deadline, loop_.after(2s));
   std::vector<std::optional<std::string>> wanted;
   wanted.emplace_back(format_ha_config(loaded));
   wanted.emplace_back(std::to_string(loaded.term));
@@ -124,7 +124,7 @@ Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, Bo
       if (auto cleared = co_await on_files(written); !cleared) co_return cleared;
       co_return co_await leave_recovery(timeline, deadline);
     }
-    if (loop_.now() >= patience)
+    if (loop_.now() >= limit)
       co_return fail(Errc::timeout, "not promoted: PostgreSQL has not loaded its configuration as a primary");
     co_await loop_.sleep_for(2ms);
   }

@@ -199,10 +199,10 @@ std::optional<std::string> from_hex(std::string_view hex) {
 }
 
 Result<void> write_slot(const Layout& layout, const std::string& name, const std::string& state) {
-  const std::string folder = layout.in_data("pg_replslot/" + name);
-  if (::mkdir(folder.c_str(), 0700) != 0 && errno != EEXIST)
-    return os::fail_errno(Errc::unavailable, "cannot create " + folder);
-  if (auto written = os::write_durably(folder + "/state", state); !written) return written;
+  const std::string directory = layout.in_data("pg_replslot/" + name);
+  if (::mkdir(directory.c_str(), 0700) != 0 && errno != EEXIST)
+    return os::fail_errno(Errc::unavailable, "cannot create " + directory);
+  if (auto written = os::write_durably(directory + "/state", state); !written) return written;
   return os::fsync_folder(layout.in_data("pg_replslot"));
 }
 

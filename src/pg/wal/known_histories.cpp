@@ -63,7 +63,7 @@ std::shared_ptr<const Histories> gather(const KnownFiles& files, std::set<uint32
 }  // namespace
 
 struct KnownHistories::Reading {
-  std::optional<Stamp> folder;
+  std::optional<Stamp> directory;
   KnownFiles files;
   std::shared_ptr<const Histories> histories = gather({}, {});
 };
@@ -72,8 +72,8 @@ Result<std::shared_ptr<const Histories>> KnownHistories::read(const Layout& layo
   std::unique_lock lock(mutex_);
   const std::shared_ptr<const Reading> before = last_ ? last_ : std::make_shared<const Reading>();
   lock.unlock();
-  const std::optional<Stamp> folder = settled_stamp(layout.in_data("pg_wal"));
-  if (folder && folder == before->folder) return before->histories;
+  const std::optional<Stamp> directory = settled_stamp(layout.in_data("pg_wal"));
+  if (directory && directory == before->directory) return before->histories;
   const std::vector<uint32_t> numbers = timelines_with_file(layout);
   const std::set<uint32_t> listed(numbers.begin(), numbers.end());
   auto files = read_changed(layout, listed, before->files);
@@ -87,7 +87,7 @@ Result<std::shared_ptr<const Histories>> KnownHistories::read(const Layout& layo
   const bool complete = std::ranges::all_of(
       *files, [](const auto& file) { return file.second.stamp && !file.second.history->ends.empty(); });
   lock.lock();
-  last_ = std::make_shared<const Reading>(Reading{complete ? folder : std::nullopt, std::move(*files), histories});
+  last_ = std::make_shared<const Reading>(Reading{complete ? directory : std::nullopt, std::move(*files), histories});
   return histories;
 }
 

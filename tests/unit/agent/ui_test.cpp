@@ -153,24 +153,24 @@ TEST(Film, has_a_limit_and_comes_back_from_its_json) {
 }
 
 TEST(Picture, says_who_streams_from_whom_and_what_is_unknown) {
-  wire::Sight sight;
-  sight.scope = "demo <b>";
-  sight.leader = "a";
-  sight.members.resize(3);
+  wire::Sight status;
+  status.scope = "demo <b>";
+  status.leader = "a";
+  status.members.resize(3);
   const char* names[] = {"a", "b", "c"};
-  for (size_t i = 0; i < 3; ++i) sight.members[i].name = names[i];
-  sight.members[0].status.emplace();
-  sight.members[0].status->replication.resize(2);
-  sight.members[0].status->replication[0].application_name = "b";
-  sight.members[0].status->replication[0].state = "streaming";
-  sight.members[0].status->replication[1].application_name = "c";
-  sight.members[0].status->replication[1].state = "startup";
-  sight.members[1].status.emplace();
-  sight.members[1].lag_bytes = 0;
+  for (size_t i = 0; i < 3; ++i) status.members[i].name = names[i];
+  status.members[0].status.emplace();
+  status.members[0].status->replication.resize(2);
+  status.members[0].status->replication[0].application_name = "b";
+  status.members[0].status->replication[0].state = "streaming";
+  status.members[0].status->replication[1].application_name = "c";
+  status.members[0].status->replication[1].state = "startup";
+  status.members[1].status.emplace();
+  status.members[1].lag_bytes = 0;
   model::ClusterView view;
   view.sync = model::Keyed<model::SyncState>{{"a", 1, {"b", "c"}}, 1, 1, 0};
   PictureInput in;
-  in.sight = &sight;
+  in.status = &status;
   in.cluster = &view;
   in.etcd = {{"etcd1", true, true}, {"etcd2", std::nullopt, false}};
   const wire::JsonValue told = wire::parse_json_value(picture(in)).value();
@@ -186,13 +186,13 @@ TEST(Picture, says_who_streams_from_whom_and_what_is_unknown) {
 }
 
 TEST(Picture, tells_nothing_of_an_etcd_that_is_not_heard) {
-  wire::Sight sight;
-  sight.leader = "a";
+  wire::Sight status;
+  status.leader = "a";
   model::ClusterView view;
   view.poolers["new"].value.clients = 0;
   view.poolers["old"] = {};
   PictureInput in;
-  in.sight = &sight;
+  in.status = &status;
   in.cluster = &view;
   const wire::JsonValue fresh = wire::parse_json_value(picture(in)).value();
   EXPECT_EQ(fresh.text("leader"), "a");

@@ -1,6 +1,6 @@
 #include <gtest/gtest.h>
 
-#include "backup/moment.h"
+#include "backup/recovery_target.h"
 #include "backup/repository.h"
 #include "backup/span.h"
 
@@ -11,7 +11,7 @@ WallTime december(const std::string& day_and_time) {
   return parse_utc("2026-12-" + day_and_time + ":00Z").value();
 }
 
-TEST(Schedule, ABackupIsDueOnceAfterEachMomentAlsoAMissedOne) {
+TEST(Schedule, ABackupIsDueOnceAfterEachScheduledOrMissedTime) {
   wire::BackupPlan plan;
   plan.since = december("01 15:00");
   EXPECT_FALSE(backup_is_due(plan, std::nullopt, december("01 15:05")));

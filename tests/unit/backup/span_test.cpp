@@ -143,8 +143,9 @@ TEST(Spans, BackupOnAnAbandonedTimelineIsNeverChosen) {
   EXPECT_TRUE(!backups[0].abandoned && backups[1].abandoned);
   const auto found = spans(backups, archive, forks);
   ASSERT_EQ(found.size(), 1U);
-  for (const auto kind : {Moment::Kind::latest, Moment::Kind::time, Moment::Kind::lsn, Moment::Kind::name}) {
-    const Moment target{kind, second(61), Lsn{0x5000200}, "point"};
+  for (const auto kind : {RecoveryTarget::Kind::latest, RecoveryTarget::Kind::time, RecoveryTarget::Kind::lsn,
+                          RecoveryTarget::Kind::name}) {
+    const RecoveryTarget target{kind, second(61), Lsn{0x5000200}, "point"};
     EXPECT_EQ(choose_backup(target, backups, found, false).value_or("none"), "A");
     EXPECT_FALSE(check_backup_reaches(backups[1], target));
   }
@@ -199,16 +200,16 @@ class Choice : public testing::Test {
     after.from = second(400), after.to = second(500), after.backups = {"C"};
   }
   std::string at(int64_t time, bool grows = false) const {
-    Moment moment;
-    moment.kind = Moment::Kind::time;
-    moment.time = second(time);
-    return choose_backup(moment, backups, {before, after}, grows).value_or("none");
+    RecoveryTarget target;
+    target.kind = RecoveryTarget::Kind::time;
+    target.time = second(time);
+    return choose_backup(target, backups, {before, after}, grows).value_or("none");
   }
   std::vector<Backup> backups;
   Span before, after;
 };
 
-TEST_F(Choice, IsTheNewestBackupBeforeTheMoment) {
+TEST_F(Choice, IsTheNewestBackupBeforeTheTarget) {
   EXPECT_EQ(at(150), "A");
   EXPECT_EQ(at(250), "B");
   EXPECT_EQ(at(450), "C");
@@ -224,12 +225,12 @@ TEST_F(Choice, NoneLeadsIntoAGapOrBehindTheArchive) {
 }
 
 TEST_F(Choice, ByLsn) {
-  Moment moment;
-  moment.kind = Moment::Kind::lsn;
-  moment.lsn = Lsn{250};
-  EXPECT_EQ(choose_backup(moment, backups, {before, after}, false).value(), "B");
-  moment.lsn = Lsn{50};
-  EXPECT_FALSE(choose_backup(moment, backups, {before, after}, false));
+  RecoveryTarget target;
+  target.kind = RecoveryTarget::Kind::lsn;
+  target.lsn = Lsn{250};
+  EXPECT_EQ(choose_backup(target, backups, {before, after}, false).value(), "B");
+  target.lsn = Lsn{50};
+  EXPECT_FALSE(choose_backup(target, backups, {before, after}, false));
 }
 
 TEST(Restore, NeverArchivesAndNeverWritesIntoOldTablespaces) {

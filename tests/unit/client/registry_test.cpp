@@ -15,15 +15,15 @@ namespace {
 class RegistryTest : public testing::Test {
  protected:
   void SetUp() override {
-    char folder[] = "/tmp/pgdba-registry-XXXXXX";
-    ASSERT_NE(::mkdtemp(folder), nullptr);
-    folder_ = folder;
+    char directory[] = "/tmp/pgdba-registry-XXXXXX";
+    ASSERT_NE(::mkdtemp(directory), nullptr);
+    directory_ = directory;
     ::unsetenv("PGDBA_REST_USER");
     ::unsetenv("PGDBA_REST_PASSWORD");
   }
-  void TearDown() override { std::filesystem::remove_all(folder_); }
-  Registry registry() const { return Registry(folder_ + "/.pgdba"); }
-  std::string folder_;
+  void TearDown() override { std::filesystem::remove_all(directory_); }
+  Registry registry() const { return Registry(directory_ + "/.pgdba"); }
+  std::string directory_;
 };
 
 TEST_F(RegistryTest, keeps_what_was_put_private_and_sorted) {
@@ -52,7 +52,7 @@ TEST_F(RegistryTest, keeps_what_was_put_private_and_sorted) {
 }
 
 TEST_F(RegistryTest, a_damaged_file_is_an_error_and_is_not_overwritten) {
-  ASSERT_TRUE(os::make_private_folder(folder_ + "/.pgdba"));
+  ASSERT_TRUE(os::make_private_folder(directory_ + "/.pgdba"));
   ASSERT_TRUE(os::write_atomic(registry().file(), "{\"clusters\": 7"));
   EXPECT_FALSE(registry().read());
   EXPECT_FALSE(registry().put(Registered{}));
@@ -60,7 +60,7 @@ TEST_F(RegistryTest, a_damaged_file_is_an_error_and_is_not_overwritten) {
 }
 
 TEST_F(RegistryTest, credentials_by_cluster_then_for_all_and_only_from_a_private_file) {
-  ASSERT_TRUE(os::make_private_folder(folder_ + "/.pgdba"));
+  ASSERT_TRUE(os::make_private_folder(directory_ + "/.pgdba"));
   EXPECT_EQ(registry().credentials("x")->user, "");
   ASSERT_TRUE(os::write_atomic(registry().credentials_file(), "# mine\n*:any:p1\nprod:me:a\\:b\\\\c:d\n"));
   EXPECT_EQ(registry().credentials("prod")->user, "me");

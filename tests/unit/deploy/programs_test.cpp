@@ -27,18 +27,18 @@ TEST(Programs, output_and_failure_are_told) {
 // PATH holds nothing but a script of that name, so no Docker is needed.
 struct ScriptAsDocker : ::testing::Test {
   std::string path = std::getenv("PATH");
-  std::string folder = "/tmp/pgdba-programs-XXXXXX";
+  std::string directory = "/tmp/pgdba-programs-XXXXXX";
 
   void SetUp() override {
-    ASSERT_NE(::mkdtemp(folder.data()), nullptr);
-    ::setenv("PATH", folder.c_str(), 1);
+    ASSERT_NE(::mkdtemp(directory.data()), nullptr);
+    ::setenv("PATH", directory.c_str(), 1);
   }
   void TearDown() override {
     ::setenv("PATH", path.c_str(), 1);
-    (void)os::remove_tree(folder);
+    (void)os::remove_tree(directory);
   }
   void install(const std::string& script) const {
-    ASSERT_TRUE(os::write_atomic(folder + "/docker", "#!/bin/sh\n" + script, 0700, false));
+    ASSERT_TRUE(os::write_atomic(directory + "/docker", "#!/bin/sh\n" + script, 0700, false));
   }
 };
 
@@ -53,7 +53,7 @@ TEST_F(ScriptAsDocker, gets_its_surroundings_and_has_two_outputs) {
   EXPECT_EQ(answer.output, "ps / set unset\n");
   EXPECT_EQ(answer.complaint, "bad\n");
   EXPECT_EQ(answer.code, 3);
-  call.folder = folder + "/gone";
+  call.folder = directory + "/gone";
   EXPECT_EQ(run_docker(call).value().code, 1);
 }
 

@@ -24,7 +24,7 @@ struct Example {
 };
 
 const std::vector<Example> kExamples = {
-    {"quorum", kQuorum, {{"text", "etcd has no quorum"}, {"mend", "pgdba start"}}, Urgency::now, {}, "pgdba start"},
+    {"quorum", kQuorum, {{"text", "etcd has no quorum"}, {"fix", "pgdba start"}}, Urgency::now, {}, "pgdba start"},
     {"failure",
      kProblems,
      {{"text", "b is crashed: its WAL cannot be read"}, {"state", "crashed"}, {"remedy", "pgdba cluster reinit b"}},
@@ -382,7 +382,7 @@ TEST(Checks, HaveAnExampleThatFillsEverySentence) {
       if (example.check != check.name || (example.table && check.asks != example.table) || !check.urgent(fact))
         continue;
       bool whole = true;
-      for (std::string_view text : {check.says, check.mend}) {
+      for (std::string_view text : {check.says, check.fix}) {
         for (size_t open = text.find('{'); open != std::string_view::npos; open = text.find('{', open + 1)) {
           whole = whole && fact.find(text.substr(open + 1, text.find_first_of(":}", open) - open - 1));
         }

@@ -8,15 +8,15 @@ namespace {
 using Names = std::vector<std::string>;
 
 Sight current_cluster() {
-  Sight sight;
+  Sight status;
   for (const char* name : {"a", "b"}) {
     MemberSight member;
     member.name = name;
     member.status.emplace().state = model::PgState::running;
     member.status->pgdba.emplace().config_revision = 7;
-    sight.members.push_back(member);
+    status.members.push_back(member);
   }
-  return sight;
+  return status;
 }
 
 TEST(RestartPending, AMemberThatStopsRespondingIsOutdated) {

@@ -35,9 +35,9 @@ struct Restart : ::testing::Test {
     std::unique_ptr<net::HttpServer> server;
   };
   // Does not exist, so the registry is empty.
-  std::string folder = std::filesystem::temp_directory_path() / ("pgdba-no-registry-" + std::to_string(::getpid()));
+  std::string directory = std::filesystem::temp_directory_path() / ("pgdba-no-registry-" + std::to_string(::getpid()));
   SilentProgress progress;
-  Context context{progress, client::Registry(folder), {}};
+  Context context{progress, client::Registry(directory), {}};
   std::map<std::string, Member> members;
   std::string leader = "a";
   std::vector<std::string> restarted;

@@ -15,7 +15,7 @@ namespace {
 
 using model::KeyKind;
 
-constexpr Duration kPatience = 120s;
+constexpr Duration kStoryTimeout = 120s;
 constexpr Duration kNoticed = 100ms;  // whatever has just happened is known by then
 
 void isolate(World& world, int member, bool cut) {
@@ -214,7 +214,7 @@ bool Story::holds(const std::string& what) {
 }
 
 void Story::wait_until(const std::string& what) {
-  const Time limit = world_.events.now() + kPatience;
+  const Time limit = world_.events.now() + kStoryTimeout;
   world_.run_until(world_.events.now() + kNoticed);
   while (!holds(what)) {
     if (world_.events.now() >= limit) throw std::runtime_error("it never came: " + what);

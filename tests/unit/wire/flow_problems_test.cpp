@@ -36,7 +36,7 @@ struct FlowProblems : ::testing::Test {
     nodes["a"].primary = PrimaryXlog{Lsn{1000}};
   }
 
-  Sight sight(bool all_expected = false) {
+  Sight status(bool all_expected = false) {
     std::vector<AskedMember> asked;
     std::vector<MemberAnswers> answers;
     for (auto [name, node] : nodes) {
@@ -48,16 +48,16 @@ struct FlowProblems : ::testing::Test {
   }
   std::string problems() {
     std::string out;
-    for (const std::string& problem : sight().problems) out += problem.substr(0, problem.find(';')) + "\n";
+    for (const std::string& problem : status().problems) out += problem.substr(0, problem.find(';')) + "\n";
     return out;
   }
 };
 
 TEST_F(FlowProblems, a_stalled_replica_keeps_its_state_and_has_a_lag_time) {
-  EXPECT_TRUE(sight().healthy());
+  EXPECT_TRUE(status().healthy());
   flows["b"].stalled_ms["b"] = 12'000;
   flows["a"].stalled_ms["b"] = 14'000;
-  const Sight seen = sight();
+  const Sight seen = status();
   EXPECT_EQ(seen.find("b")->state, "streaming");
   EXPECT_EQ(seen.find("b")->lag_seconds, 14.0);
   EXPECT_EQ(seen.find("c")->stalled_seconds, 0.0);
@@ -70,10 +70,10 @@ TEST_F(FlowProblems, a_stalled_replica_keeps_its_state_and_has_a_lag_time) {
 TEST_F(FlowProblems, one_side_that_measures_is_enough) {
   flows.erase("b");
   flows["a"].stalled_ms["b"] = flows["c"].stalled_ms["c"] = 10'000;
-  EXPECT_TRUE(sight().find("b")->stalled());
+  EXPECT_TRUE(status().find("b")->stalled());
   flows.erase("a");
-  EXPECT_TRUE(sight().find("c")->stalled());
-  EXPECT_EQ(sight().find("b")->stalled_seconds, std::nullopt);
+  EXPECT_TRUE(status().find("c")->stalled());
+  EXPECT_EQ(status().find("b")->stalled_seconds, std::nullopt);
 }
 
 TEST_F(FlowProblems, a_former_source_does_not_count) {
@@ -106,11 +106,11 @@ TEST_F(FlowProblems, a_removed_server_is_not_a_member) {
   nodes.erase("c");
   model::Tags& tags = report.members.back().tags;
   tags.nosync = tags.nofailover = tags.noloadbalance = true;
-  EXPECT_NE(sight().find("c"), nullptr) << "an operator can set these tags";
-  EXPECT_EQ(sight(true).find("c"), nullptr);
+  EXPECT_NE(status().find("c"), nullptr) << "an operator can set these tags";
+  EXPECT_EQ(status(true).find("c"), nullptr);
   tags.other[kRemovedTag] = "true";
-  EXPECT_EQ(sight().names(), (std::vector<std::string>{"a", "b"}));
-  EXPECT_EQ(sight().warnings.size(), 1U);
+  EXPECT_EQ(status().names(), (std::vector<std::string>{"a", "b"}));
+  EXPECT_EQ(status().warnings.size(), 1U);
   report.members.back().role = "quorum_standby";
   EXPECT_EQ(problems(), "c was removed from the cluster but is running again\n");
 }

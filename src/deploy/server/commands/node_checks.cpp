@@ -121,13 +121,13 @@ bool in_protected_home(const std::string& path) {
 
 Outcome<void> check_server(const NodeFile& node) {
   std::vector<std::string> problems;
-  if (os::exists(node.in_folder("node.json"))) {
+  if (os::exists(node.in_directory("node.json"))) {
     return give_up(Exit::refused, fmt::format("this server already belongs to cluster {}", node.cluster),
                    fmt::format("pgdba status --name {0}   or, if it was removed: sudo pgdba node reset --cluster {0}",
                                node.cluster));
   }
-  for (const std::string& folder : {node.folder(), node.state()}) {
-    if (!os::list_folder(folder).empty()) problems.push_back(folder + " contains unrelated files");
+  for (const std::string& directory : {node.directory(), node.state()}) {
+    if (!os::list_folder(directory).empty()) problems.push_back(directory + " contains unrelated files");
   }
   if (auto problem = node.data_dir.empty() ? std::nullopt : problem_with_data(node.data_dir))
     problems.push_back(*problem);

@@ -34,7 +34,7 @@ void print_plan(const Context& context, const NodeFile& node, const os::Identity
       "would create in {}: a CA (ca.crt, ca.key), this server's server.crt and server.key, passwords in "
       "secrets/, and the derived files "
       "userlist.txt and pgpass\n",
-      node.folder());
+      node.directory());
   const auto file = [&](const std::string& path, const std::string& text) {
     out += fmt::format("\n==> {} <==\n{}", path, text);
   };
@@ -176,12 +176,12 @@ Outcome<std::string> create_first_server(Context& context, const NodeOptions& op
   }
   const auto timeout = from_seconds(options.timeout_s);
   BootTime deadline = context.loop.after(timeout);
-  if (auto made = make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
+  if (auto made = make_directories(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
   {
     const os::ActAs act(*identity);
     if (auto done = write_files(*node, site); !done) return tl::unexpected(as_failure(done.error()));
   }
-  context.progress.phase(fmt::format("{}: files in {}, data in {}", node->cluster, node->folder(), node->state()));
+  context.progress.phase(fmt::format("{}: files in {}, data in {}", node->cluster, node->directory(), node->state()));
   if (!node->data_dir.empty() && !problem_with_data(node->data_dir)) {
     if (auto done = adopt(context, *node, *identity); !done) return tl::unexpected(done.error());
   }

@@ -145,10 +145,11 @@ Outcome<void> wait_counted_on(Context& context, const NodeFile& node, BootTime d
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
   return wait_until(node, deadline, "this server to follow the primary", [&]() -> Result<void> {
-    const Sight sight = client::observe(rest, target, 1s);
-    const MemberSight* self = sight.find(node.self.name);
-    const bool standby = sight.standby_cluster();
-    if (self != nullptr && (self->in_sync() || sight.leader == self->name || (standby && self->state == "streaming"))) {
+    const Sight status = client::observe(rest, target, 1s);
+    const MemberSight* self = status.find(node.self.name);
+    const bool standby = status.standby_cluster();
+    if (self != nullptr &&
+        (self->in_sync() || status.leader == self->name || (standby && self->state == "streaming"))) {
       context.progress.phase(standby ? "PostgreSQL is a member of the standby cluster"
                                      : "PostgreSQL follows the primary as a synchronous standby");
       return {};
@@ -213,8 +214,8 @@ Done node_join(Context& context, const NodeOptions& options) {
                                       token->address, node->self.name, node->self.address));
     return Exit::done;
   }
-  const auto patience = from_seconds(options.timeout_s);
-  const BootTime deadline = context.loop.after(patience);
+  const auto timeout = from_seconds(options.timeout_s);
+  const BootTime deadline = context.loop.after(timeout);
   auto admitted = ask(context, *token, *node);
   if (!admitted) return tl::unexpected(admitted.error());
   const auto apart = std::chrono::abs(context.loop.wall_now() - admitted->admission.now);
@@ -228,7 +229,7 @@ Done node_join(Context& context, const NodeOptions& options) {
 
   if (needs_user) identity = create_service_user(*node);
   if (!identity) return tl::unexpected(as_failure(identity.error()));
-  if (auto made = make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
+  if (auto made = make_directories(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
   {
     const os::ActAs act(*identity);
     if (auto done = write_files(*node, *admitted); !done) return tl::unexpected(as_failure(done.error()));

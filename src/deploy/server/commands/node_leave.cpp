@@ -120,7 +120,7 @@ bool only_looks(const Context& context, const Server& leaving, const NodeFile& n
 }
 
 Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Identity& identity, const Server& self,
-                         Duration patience) {
+                         Duration timeout) {
   EtcdMembers etcd(context.loop, node);
   auto store = open_store(context.loop, node);
   if (!store) return tl::unexpected(as_failure(store.error()));
@@ -135,9 +135,9 @@ Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Ident
       !sure)
     return sure;
   // The agent needs etcd for its switchover before it exits.
-  if (auto done = stop_services(node, {"agent", "pooler", "keeper"}, identity, patience); !done)
+  if (auto done = stop_services(node, {"agent", "pooler", "keeper"}, identity, timeout); !done)
     return tl::unexpected(as_failure(done.error()));
-  if (auto own = refuse_registered_copy(context, node, patience); !own) return own;
+  if (auto own = refuse_registered_copy(context, node, timeout); !own) return own;
   if (self.has_data()) context.progress.phase("PostgreSQL is stopped; another server is the leader");
   if (auto done = forget(context, etcd, **store, node, self, *places); !done) return done;
   if (auto done = stop_services(node, {"etcd"}, identity, 20s); !done) return tl::unexpected(as_failure(done.error()));
@@ -251,9 +251,9 @@ Done node_leave(Context& context, const NodeOptions& options) {
                    fmt::format("{} is the last server of {} and holds the only copy of the data", name, node->cluster),
                    "pgdba node --help");
   const Server server = *leaving;
-  const auto patience = from_seconds(options.timeout_s);
-  auto done = name == node->self.name ? leave_here(context, *node, *identity, server, patience)
-                                      : forget_dead(context, *node, server, patience);
+  const auto timeout = from_seconds(options.timeout_s);
+  auto done = name == node->self.name ? leave_here(context, *node, *identity, server, timeout)
+                                      : forget_dead(context, *node, server, timeout);
   if (!done) return tl::unexpected(done.error());
   return Exit::done;
 }

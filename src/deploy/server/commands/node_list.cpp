@@ -28,14 +28,14 @@ Outcome<ServerList> list_servers(Context& context, const NodeOptions& options) {
   node->servers = newest_servers(context, *node);
   const Target target = node_target(*node);
   Rest rest(context.loop, target.credentials, target.tls);
-  const Sight sight = client::observe(rest, target, 2s);
+  const Sight status = client::observe(rest, target, 2s);
   ServerList out{node->cluster, {}, check_etcd_quorum(context, *node, 2s)};
   std::vector<Server> hosts = node->servers;
   for (Server& host : newest_pooler_hosts(context, *node)) hosts.push_back(std::move(host));
   for (const Server& server : hosts) {
-    const MemberSight* seen = sight.find(server.name);
-    const char* leader = sight.standby_cluster() ? "standby leader" : "primary";
-    const std::string state = seen == nullptr ? "missing" : sight.leader == server.name ? leader : seen->state;
+    const MemberSight* seen = status.find(server.name);
+    const char* leader = status.standby_cluster() ? "standby leader" : "primary";
+    const std::string state = seen == nullptr ? "missing" : status.leader == server.name ? leader : seen->state;
     out.servers.push_back({server.name, server.address, server.has_data() ? state : "none",
                            etcd_role(out.quorum, server), server.authority, server.certificate_ends,
                            role_name(server.role)});
@@ -50,7 +50,7 @@ Outcome<ServerStatus> server_status(Context& context, const NodeOptions& options
   return ServerStatus{node->cluster,
                       node->self.name,
                       node->self.address,
-                      node->folder(),
+                      node->directory(),
                       node->state(),
                       etcd_role(quorum, node->self),
                       node->self.authority,

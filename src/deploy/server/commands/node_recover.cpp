@@ -21,7 +21,7 @@ namespace {
 
 // While it is there, the etcd that answers is that of an attempt which ended half-way.
 std::string recovery_mark(const NodeFile& node) {
-  return node.in_folder("recovering");
+  return node.in_directory("recovering");
 }
 
 // The REST API alone is not sufficient: an agent that is waiting for etcd does not listen yet.

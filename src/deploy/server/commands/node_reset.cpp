@@ -91,7 +91,7 @@ Result<void> delete_all_but_data(const NodeFile& node, const std::string& moved_
     if (auto done = os::remove_tree(node.in_state(name)); !done) return done;
   }
   return os::make_private_folder(moved_settings)
-      .and_then([&] { return os::rename_durably(node.folder(), moved_settings + "/settings"); })
+      .and_then([&] { return os::rename_durably(node.directory(), moved_settings + "/settings"); })
       .and_then([&] { return os::remove_tree(moved_settings); });
 }
 
@@ -114,7 +114,7 @@ Done separate_server(Context& context, const NodeFile& node, const os::Identity&
   }
   if (auto sure = context.progress.confirm(fmt::format("This will {}. Continue?", plan)); !sure)
     return tl::unexpected(sure.error());
-  const std::string moved_settings = node.folder() + ".before-" + format_utc(context.loop.wall_now());
+  const std::string moved_settings = node.directory() + ".before-" + format_utc(context.loop.wall_now());
   const auto done = restore_directories(node, owner)
                         .and_then([&](bool) { return stop_services(node, kAllServices, owner, timeout); })
                         .and_then([&] { return separate_data(context.loop, owner, separation); })
@@ -134,15 +134,15 @@ Done node_reset(Context& context, const NodeOptions& options) {
   if (auto root = need_root("reset"); !root) return tl::unexpected(root.error());
   const auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
-  const auto owner = os::choose_identity(node->folder());
+  const auto owner = os::choose_identity(node->directory());
   if (!owner) return tl::unexpected(as_failure(owner.error()));
   if (options.separate) return separate_server(context, *node, *owner, from_seconds(options.timeout_s));
   if (auto good = check_reset(context, *node, *owner, options.delete_data); !good) return tl::unexpected(good.error());
   const std::string state = os::real_path(node->state());
   const std::string suffix = ".before-" + format_utc(context.loop.wall_now());
-  const std::string settings = node->folder() + suffix;
+  const std::string settings = node->directory() + suffix;
   const std::string plan = fmt::format("remove the services of {} from this server and {} {} and {}{}", node->cluster,
-                                       options.delete_data ? "delete" : "rename", state, node->folder(),
+                                       options.delete_data ? "delete" : "rename", state, node->directory(),
                                        node->data_dir.empty() ? "" : "; " + node->data_dir + " stays in place");
   if (context.progress.dry_run()) {
     context.progress.plan(fmt::format("would {}\n", plan));
@@ -155,10 +155,10 @@ Done node_reset(Context& context, const NodeOptions& options) {
   });
   if (!done) return tl::unexpected(as_failure(done.error(), how_to_see_logs(*node)));
   done = options.delete_data ? delete_state(state) : os::rename_durably(state, state + suffix);
-  if (done) done = give_folder(state, 0700, *owner);
+  if (done) done = give_directory(state, 0700, *owner);
   // The settings go last, so that the command can be rerun, and one level down, where they do not count as a cluster.
   if (done) done = os::make_private_folder(settings);
-  if (done) done = os::rename_durably(node->folder(), settings + "/settings");
+  if (done) done = os::rename_durably(node->directory(), settings + "/settings");
   if (done && options.delete_data) done = os::remove_tree(settings);
   if (!done)
     return give_up(Exit::partly, "the services were stopped, but the files remain: " + done.error().text,

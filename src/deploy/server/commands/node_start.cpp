@@ -20,9 +20,9 @@ namespace {
 Result<void> restore_configuration(const NodeFile& node, const os::Identity& owner) {
   const os::ActAs act(owner);
   if (auto done = disable_etcd_bootstrap(node); !done) return done;
-  const auto generated = {node.yaml(), node.pooler_ini(), node.passfile(), node.in_folder("userlist.txt")};
+  const auto generated = {node.yaml(), node.pooler_ini(), node.passfile(), node.in_directory("userlist.txt")};
   // New passwords would not match those of the cluster.
-  if (std::ranges::all_of(generated, os::exists) || !os::exists(node.in_folder("secrets"))) return {};
+  if (std::ranges::all_of(generated, os::exists) || !os::exists(node.in_directory("secrets"))) return {};
   return ensure_secrets(node).and_then([&](const Secrets& secrets) { return write_settings(node, secrets, false); });
 }
 
@@ -71,14 +71,14 @@ Outcome<void> wait_for_own_postgres(Context& context, const NodeFile& node, Boot
   bool superseded = false;
   bool paused = false;
   auto ready = wait_until(node, deadline, "PostgreSQL on this server", [&]() -> Result<void> {
-    const Sight sight = client::observe(rest, target, 1s);
-    const MemberSight* self = sight.find(node.self.name);
+    const Sight status = client::observe(rest, target, 1s);
+    const MemberSight* self = status.find(node.self.name);
     if (self == nullptr || !self->status) return fail(Errc::unavailable, "its agent is not responding");
-    superseded = wire::site_status_of(sight).text("role") == "superseded";
+    superseded = wire::site_status_of(status).text("role") == "superseded";
     paused = self->stays_stopped_in_pause();
     if (superseded || paused) return {};
-    if (sight.leader == self->name ? sight.leader_answers : self->replicates() || self->kept_back()) return {};
-    if (!sight.leader) return fail(Errc::unavailable, "the cluster has no leader");
+    if (status.leader == self->name ? status.leader_answers : self->replicates() || self->kept_back()) return {};
+    if (!status.leader) return fail(Errc::unavailable, "the cluster has no leader");
     return fail(Errc::unavailable, self->state == "running" ? "it is not streaming" : "its state is " + self->state);
   });
   if (paused) {
@@ -95,9 +95,9 @@ Outcome<void> wait_for_own_postgres(Context& context, const NodeFile& node, Boot
 
 Outcome<os::Identity> prepare_server(const Context& context, const NodeFile& node) {
   const auto failure = [&](const Error& error) {
-    return tl::unexpected(as_failure(error, fmt::format("sudo ls -la {} {}", node.folder(), node.state())));
+    return tl::unexpected(as_failure(error, fmt::format("sudo ls -la {} {}", node.directory(), node.state())));
   };
-  const auto owner = os::choose_identity(node.folder());
+  const auto owner = os::choose_identity(node.directory());
   if (!owner) return failure(owner.error());
   const auto lost = restore_directories(node, *owner);
   if (!lost) return failure(lost.error());

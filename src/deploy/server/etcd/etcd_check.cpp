@@ -125,7 +125,7 @@ EtcdQuorum check_etcd_quorum(Context& context, NodeFile node, Duration timeout) 
   }
   if (const auto key = os::read_file(node.key()); !key) {
     out.unchecked = "etcd was not checked: " + (::getuid() == 0 ? key.error().text : "run the same command with sudo");
-    if (::getuid() == 0) out.problems.push_back({out.unchecked, "sudo ls -l " + node.folder()});
+    if (::getuid() == 0) out.problems.push_back({out.unchecked, "sudo ls -l " + node.directory()});
     return out;
   }
   const Wait wait(context.loop.after(timeout), 250ms);

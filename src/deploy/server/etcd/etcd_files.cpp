@@ -79,11 +79,11 @@ Result<std::string> move_etcd_data_aside(const NodeFile& node, WallTime now) {
 }
 
 Result<os::FileLock> lock_etcd_rebuild(const NodeFile& node, Duration timeout) {
-  return os::FileLock::take(node.in_folder("rebuild.lock"), timeout);
+  return os::FileLock::take(node.in_directory("rebuild.lock"), timeout);
 }
 
 bool etcd_rebuild_running(const NodeFile& node) {
-  return os::exists(node.in_folder("rebuild.lock")) && !lock_etcd_rebuild(node, 100ms);
+  return os::exists(node.in_directory("rebuild.lock")) && !lock_etcd_rebuild(node, 100ms);
 }
 
 }  // namespace pgdba::deploy

@@ -60,18 +60,18 @@ Task<Result<wire::JsonValue>> PasswordClient::call(std::string address, wire::Js
 
 // A damaged file is replaced with another server's.
 wire::PasswordRotation PasswordSync::stored() const {
-  return read_rotation(node_.in_folder("secrets")).value_or(wire::PasswordRotation());
+  return read_rotation(node_.in_directory("secrets")).value_or(wire::PasswordRotation());
 }
 
 std::string PasswordSync::loaded_step() const {
   const wire::PasswordRotation rotation = stored();
-  const std::string pooler = os::read_file(node_.folder() + wire::kPoolerRotationFile).value_or("");
+  const std::string pooler = os::read_file(node_.directory() + wire::kPoolerRotationFile).value_or("");
   const bool waiting = rotation.generation != 0 && pooler != rotation.step() && find_service_process(node_, "pooler");
   return waiting ? pooler : rotation.step();
 }
 
 Result<void> PasswordSync::store(const wire::PasswordRotation& rotation, const wire::Passwords& passwords) const {
-  auto done = store_rotation(node_.in_folder("secrets"), rotation, passwords, [&]() -> Result<void> {
+  auto done = store_rotation(node_.in_directory("secrets"), rotation, passwords, [&]() -> Result<void> {
     const auto current = read_node_file(node_.cluster);  // a command may have changed it
     if (!current) return tl::unexpected(current.error());
     return ensure_secrets(*current).and_then(
@@ -121,7 +121,7 @@ Task<void> PasswordSync::run() {
 
 Result<wire::JsonValue> PasswordSync::answer_command(const wire::JsonValue& message) {
   if (!message["publish"].is_null()) {
-    const auto done = expect_rotation_step(node_.in_folder("secrets"), message.text("previous"))
+    const auto done = expect_rotation_step(node_.in_directory("secrets"), message.text("previous"))
                           .and_then([&] { return wire::rotation_from_json(message["publish"]); })
                           .and_then([&](const wire::PasswordRotation& rotation) { return store(rotation, {}); });
     if (!done) return tl::unexpected(done.error());
@@ -144,7 +144,7 @@ Result<wire::JsonValue> PasswordSync::answer(const std::string& body, const std:
   wire::PasswordRotation rotation = stored();
   wire::JsonValue out = wire::JsonValue::object();
   if (rotation.generation == 0 || rotation.step() == message.text("stored")) return out;
-  auto passwords = read_passwords(node_.in_folder("secrets"));
+  auto passwords = read_passwords(node_.in_directory("secrets"));
   if (!passwords) return tl::unexpected(passwords.error());
   if (!host->has_data()) {
     const auto withheld = [](const auto& entry) { return entry.first != "pooler"; };

@@ -20,7 +20,8 @@ Result<JoinRequest> authenticate_pooler_host(const NodeFile& node, const std::st
   if (!request) return request;
   const auto secrets = ensure_secrets(node);
   if (!secrets) return tl::unexpected(secrets.error());
-  auto accepted = read_rotation(node.in_folder("secrets")).value_or(wire::PasswordRotation()).both_passwords("pooler");
+  auto accepted =
+      read_rotation(node.in_directory("secrets")).value_or(wire::PasswordRotation()).both_passwords("pooler");
   accepted.push_back(secrets->pooler);
   const auto matches = [&](const Secret& password) {
     return !password.empty() && net::sha256_hex(password.reveal()) == net::sha256_hex(request->secret.reveal());

@@ -133,14 +133,14 @@ void start_programs_listener(const NodeFile& node) {
 }
 
 // Root inspects this host directly, because its keeper may be of a version without the route.
-ProgramSurvey ServerDeployment::survey_services(net::Loop& loop, const Sight& sight, Duration timeout) const {
+ProgramSurvey ServerDeployment::survey_services(net::Loop& loop, const Sight& status, Duration timeout) const {
   ProgramSurvey survey;
   std::vector<Server> hosts = node_.servers;
   hosts.insert(hosts.end(), node_.poolers.begin(), node_.poolers.end());
   const auto user = owner();
   const bool direct = user && ::getuid() == 0;
   std::erase_if(hosts, [&](const Server& host) {
-    const MemberSight* member = sight.find(host.name);
+    const MemberSight* member = status.find(host.name);
     return (direct && host.name == node_.self.name) || (member != nullptr && !member->status);
   });
   survey_keepers(loop, node_, hosts, timeout, survey);

@@ -31,7 +31,7 @@ Task<Result<net::Rows>> read_monitor_login(net::Loop& loop, NodeFile node, std::
 }  // namespace
 
 std::string monitor_password_file(const NodeFile& node) {
-  return node.in_folder("secrets/monitor");
+  return node.in_directory("secrets/monitor");
 }
 
 Task<Result<MonitorLogin>> find_monitor_login(net::Loop& loop, NodeFile node) {

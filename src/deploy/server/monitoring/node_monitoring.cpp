@@ -33,7 +33,7 @@ std::vector<ScrapeTarget> scrape_targets(const NodeFile& node) {
 
 // The shipped prometheus.yml, with this cluster's targets in place of the target files.
 ScrapeConfig make_scrape_config(const NodeFile& node) {
-  ScrapeConfig out{{}, node.authority_certificate(), node.in_folder("alert-rules.yml"), scrape_targets(node)};
+  ScrapeConfig out{{}, node.authority_certificate(), node.in_directory("alert-rules.yml"), scrape_targets(node)};
   out.yaml = fmt::format("# Prometheus configuration for the cluster {}.\n{}", node.cluster,
                          kPrometheusYaml.substr(kPrometheusYaml.find("global:")));
   const auto replace = [&](const std::string& from, const std::string& to) {
@@ -158,7 +158,7 @@ Done set_monitoring(Context& context, const NodeOptions& options, bool enabled, 
   if (!node->self.has_data())
     return give_up(Exit::refused, "only a data server can change the monitoring setting",
                    "the same command on a data server");
-  const auto owner = os::choose_identity(node->folder());
+  const auto owner = os::choose_identity(node->directory());
   if (!owner) return tl::unexpected(as_failure(owner.error()));
   const os::ActAs act(*owner);
   node->servers = newest_servers(context, *node);

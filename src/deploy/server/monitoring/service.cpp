@@ -96,10 +96,10 @@ Result<net::ProcessSpec> prepare_exporter(const NodeFile& node) {
   if (!program) program = find_program("postgres_exporter");
   if (!program)
     return fail(Errc::not_found, "the exporter is not installed: sudo apt-get install prometheus-postgres-exporter");
-  const std::string web_config = node.in_folder("exporter-web.yml");
+  const std::string web_config = node.in_directory("exporter-web.yml");
   net::ProcessSpec spec;
   spec.argv = {*program, fmt::format("--web.listen-address=127.0.0.1:{}", kExporterLoopbackPort),
-               "--web.config.file=" + web_config, "--extend.query-path=" + node.in_folder("exporter-queries.yml"),
+               "--web.config.file=" + web_config, "--extend.query-path=" + node.in_directory("exporter-queries.yml"),
                "--log.level=warn"};
   // This collector of older exporters reads columns that PostgreSQL 17 has removed, and logs an error at each scrape.
   const std::string help = node.pg_major >= 17 ? run_for_output({*program, "--help"}, 5s).value_or("") : "";

@@ -51,14 +51,14 @@ Task<Result<void>> fetch_monitoring(dcs::Store& store, NodeFile node, BootTime d
 }
 
 bool monitoring_enabled(const NodeFile& node) {
-  return os::exists(node.in_folder("monitoring-enabled"));
+  return os::exists(node.in_directory("monitoring-enabled"));
 }
 
 Result<void> store_monitoring(const NodeFile& node, bool enabled) {
-  const std::string marker = node.in_folder("monitoring-enabled");
+  const std::string marker = node.in_directory("monitoring-enabled");
   if (!enabled) return os::remove_tree(marker);
-  return install_monitoring_file(node.in_folder("alert-rules.yml"), kRulesYaml)
-      .and_then([&] { return install_monitoring_file(node.in_folder("exporter-queries.yml"), kQueriesYaml); })
+  return install_monitoring_file(node.in_directory("alert-rules.yml"), kRulesYaml)
+      .and_then([&] { return install_monitoring_file(node.in_directory("exporter-queries.yml"), kQueriesYaml); })
       .and_then([&] { return install_monitoring_file(marker, ""); });
 }
 

@@ -89,7 +89,7 @@ Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile 
                                                       os::Identity identity, BootTime deadline) {
   auto text = statements(secrets);
   if (!text) co_return tl::unexpected(text.error());
-  const std::string path = node.in_folder("roles.sql");
+  const std::string path = node.in_directory("roles.sql");
   {
     const os::ActAs act(identity);
     if (auto written = os::write_atomic(path, *text); !written) co_return tl::unexpected(written.error());

@@ -35,7 +35,7 @@ Result<void> restore_adopted_directory(const NodeFile& node, const os::Identity&
   if (node.data_dir.empty() || !directory_is_unused(node.data_dir)) return {};
   for (const std::string& path : {os::folder_of(node.data_dir), node.data_dir, node.data_dir + ".pgdba"}) {
     if (!directory_is_unused(path)) continue;
-    if (auto done = give_folder(path, 0700, owner); !done) return done;
+    if (auto done = give_directory(path, 0700, owner); !done) return done;
   }
   return {};
 }
@@ -47,7 +47,7 @@ Result<bool> restore_directories(const NodeFile& node, const os::Identity& owner
   struct stat info {};
   Result<void> done;
   if (::stat(node.state().c_str(), &info) != 0 || info.st_uid != owner.uid)
-    done = give_folder(os::real_path(node.state()), 0700, owner);
+    done = give_directory(os::real_path(node.state()), 0700, owner);
   for (const std::string& name : os::list_folder(node.state())) {
     if (done && name != "lost+found") done = restore_ownership(node.in_state(name.c_str()), owner);
   }

@@ -29,7 +29,7 @@ constexpr const char* kUnits = "/etc/systemd/system/";
 ClusterFile as_cluster(const NodeFile& node) {
   ClusterFile out;
   out.name = node.cluster;
-  out.root = node.folder();
+  out.root = node.directory();
   return out;
 }
 
@@ -77,7 +77,7 @@ std::vector<Service> wanted_services(const NodeFile& node, const std::vector<std
   return out;
 }
 
-Result<void> stop_one(const Supervised& supervised, const Spec& spec, const std::string& data, Duration patience) {
+Result<void> stop_one(const Supervised& supervised, const Spec& spec, const std::string& data, Duration timeout) {
   const std::string& name = spec.name;
   if (auto done = supervised.write_want(name, Want::stopped); !done) return done;
   const auto id = supervised.running(name);
@@ -85,7 +85,7 @@ Result<void> stop_one(const Supervised& supervised, const Spec& spec, const std:
     // On SIGTERM the pooler would wait for its idle clients too.
     os::send_signal(*id, name == "pooler" ? SIGINT : SIGTERM);
     // etcd can hang during its shutdown, and loses nothing when it is killed. Its systemd unit has the same limit.
-    os::wait_gone({*id}, name == "etcd" ? std::min<Duration>(patience, 15s) : patience);
+    os::wait_gone({*id}, name == "etcd" ? std::min<Duration>(timeout, 15s) : timeout);
   }
   // A guardian exits right after its PostgreSQL; any process that remains is hung.
   auto killed = os::kill_node({node_marker(spec.folder), data}, 10s);
@@ -95,7 +95,7 @@ Result<void> stop_one(const Supervised& supervised, const Spec& spec, const std:
 
 }  // namespace
 
-Result<void> give_folder(const std::string& path, mode_t mode, const os::Identity& identity) {
+Result<void> give_directory(const std::string& path, mode_t mode, const os::Identity& identity) {
   std::error_code error;
   std::filesystem::create_directories(path.substr(0, path.rfind('/')), error);
   if (error)
@@ -109,10 +109,10 @@ Result<void> give_folder(const std::string& path, mode_t mode, const os::Identit
   return {};
 }
 
-Result<void> make_folders(const NodeFile& node, const os::Identity& identity) {
+Result<void> make_directories(const NodeFile& node, const os::Identity& identity) {
   // The authority's certificate is world-readable; secret files have their own mode.
-  if (auto done = give_folder(os::real_path(node.folder()), 0755, identity); !done) return done;
-  if (auto done = give_folder(os::real_path(node.state()), 0700, identity); !done) return done;
+  if (auto done = give_directory(os::real_path(node.directory()), 0755, identity); !done) return done;
+  if (auto done = give_directory(os::real_path(node.state()), 0700, identity); !done) return done;
   return make_state_directories(node, identity);
 }
 
@@ -137,8 +137,8 @@ Result<Secrets> ensure_secrets(const NodeFile& node) {
 Result<void> write_secrets(const NodeFile& node, const Secrets& secrets) {
   if (node.self.has_data()) return write_secrets(as_cluster(node), secrets);
   if (node.self.role == Role::witness) return {};
-  if (auto done = os::make_private_folder(node.in_folder("secrets")); !done) return done;
-  return os::write_atomic(node.in_folder("secrets/pooler"), secrets.pooler.reveal() + "\n");
+  if (auto done = os::make_private_folder(node.in_directory("secrets")); !done) return done;
+  return os::write_atomic(node.in_directory("secrets/pooler"), secrets.pooler.reveal() + "\n");
 }
 
 Result<net::Authority> read_authority(const NodeFile& node) {
@@ -159,7 +159,7 @@ Result<void> write_certificates(const NodeFile& node, const std::string& authori
 Result<void> write_settings(const NodeFile& node, const Secrets& secrets, bool first) {
   if (node.self.role == Role::witness) return write_node_file(node);
   const std::string pooler_ini = keep_pooler_metrics(node, pooler_text(node));
-  const std::string own = node.in_folder("pooler.local.ini");
+  const std::string own = node.in_directory("pooler.local.ini");
   if (!os::exists(own)) {
     const std::string text = "; Your settings. They override pooler.ini, and pgdba never overwrites this file.\n";
     if (auto done = os::write_atomic(own, text, 0644); !done) return done;
@@ -167,14 +167,14 @@ Result<void> write_settings(const NodeFile& node, const Secrets& secrets, bool f
   if (node.self.role == Role::pooler) {
     const std::string user =
         fmt::format("\"{}\" \"{}\"\n", kPoolerUser, join(split(secrets.pooler.reveal(), '"'), "\"\""));
-    if (auto done = os::write_atomic(node.in_folder("userlist.txt"), user); !done) return done;
+    if (auto done = os::write_atomic(node.in_directory("userlist.txt"), user); !done) return done;
     if (auto done = os::write_atomic(node.pooler_ini(), pooler_ini); !done) return done;
     return write_node_file(node);
   }
   const std::string yaml = keep_member_tags(node.yaml(), agent_text(node, secrets, first));
   for (const auto& [path, text] : {std::pair{node.yaml(), yaml},
                                    {node.pooler_ini(), pooler_ini},
-                                   {node.in_folder("userlist.txt"), userlist_text(secrets)},
+                                   {node.in_directory("userlist.txt"), userlist_text(secrets)},
                                    {node.passfile(), passfile_text(secrets)}}) {
     if (auto done = os::write_atomic(path, text); !done) return done;
   }
@@ -191,7 +191,7 @@ Result<void> start_services(const NodeFile& node, const std::vector<std::string>
 }
 
 Result<void> stop_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity,
-                           Duration patience) {
+                           Duration timeout) {
   std::vector<Service> all = wanted_services(node, names);
   std::ranges::reverse(all);
   if (has_systemd()) {
@@ -207,7 +207,7 @@ Result<void> stop_services(const NodeFile& node, const std::vector<std::string>&
   const Supervised supervised(node.supervised());
   for (const Service& service : all) {
     const std::string data = service.name == "agent" ? os::real_path(node.data()) : "";
-    if (auto done = stop_one(supervised, supervised_spec(node, service), data, patience); !done) return done;
+    if (auto done = stop_one(supervised, supervised_spec(node, service), data, timeout); !done) return done;
   }
   const auto names_left = [&] {
     return std::ranges::any_of(supervised.names(),
@@ -251,7 +251,7 @@ std::string how_to_see_logs(const NodeFile& node) {
 
 Result<void> remove_everything(const NodeFile& node) {
   if (auto done = os::remove_tree(node.state()); !done) return done;
-  return os::remove_tree(node.folder());
+  return os::remove_tree(node.directory());
 }
 
 }  // namespace pgdba::deploy

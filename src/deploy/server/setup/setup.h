@@ -15,10 +15,10 @@
 namespace pgdba::deploy {
 
 // Creates the cluster's two directories, owned by its user. Requires root.
-Result<void> make_folders(const NodeFile& node, const os::Identity& identity);
+Result<void> make_directories(const NodeFile& node, const os::Identity& identity);
 Result<void> make_state_directories(const NodeFile& node, const os::Identity& identity);
 // Creates the directory if necessary, and sets its owner and mode. Root.
-Result<void> give_folder(const std::string& path, mode_t mode, const os::Identity& identity);
+Result<void> give_directory(const std::string& path, mode_t mode, const os::Identity& identity);
 
 Result<Secrets> ensure_secrets(const NodeFile& node);  // a data server creates missing ones
 Result<void> write_secrets(const NodeFile& node, const Secrets& secrets);
@@ -36,7 +36,7 @@ bool has_systemd();
 Result<void> start_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity);
 // Stops the services permanently, in reverse order. If all are stopped, the supervisor exits too.
 Result<void> stop_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity,
-                           Duration patience);
+                           Duration timeout);
 std::optional<os::ProcessId> find_service_process(const NodeFile& node, const std::string& name);
 // The number of automatic restarts. It does not increase while the service is stopped.
 Result<int64_t> service_restarts(const NodeFile& node, const std::string& name);

@@ -77,9 +77,9 @@ std::string pooler_text(const NodeFile& node) {
   PoolerIniConfig config;
   config.listen_addr = "*";
   config.listen_port = kPoolerPort;
-  config.auth_file = node.in_folder("userlist.txt");
+  config.auth_file = node.in_directory("userlist.txt");
   config.auth_seed_file = node.in_state("salt.seed");
-  config.include = node.in_folder("pooler.local.ini");
+  config.include = node.in_directory("pooler.local.ini");
   if (node.retry_transactions) config.transaction_recovery = "retry";
   if (node.self.role == Role::pooler) config.cluster_agents = agent_endpoints(node);
   return generate_pooler_ini(common_config(node), config);
@@ -209,7 +209,7 @@ SystemCallArchitectures=native
 WantedBy=multi-user.target
 )",
       kWritten, node.cluster, service.about, service.notifies ? "notify" : "exec", user, join(argv, " "), own,
-      node.folder(), node.state(), system, after, at_home ? "read-only" : "yes");
+      node.directory(), node.state(), system, after, at_home ? "read-only" : "yes");
 }
 
 Spec supervised_spec(const NodeFile& node, const Service& service) {

@@ -58,7 +58,7 @@ Task<Result<std::string>> link_second_site(net::Loop& loop, const NodeFile& node
                                            model::SiteConfig site) {
   const auto authority = os::read_file(node.authority_certificate());
   if (!authority) co_return tl::unexpected(authority.error());
-  auto passwords = read_passwords(node.in_folder("secrets"));
+  auto passwords = read_passwords(node.in_directory("secrets"));
   if (!passwords) co_return tl::unexpected(passwords.error());
   passwords->erase("rest");
   site.state.first = true;
@@ -142,7 +142,7 @@ Task<Result<JsonValue>> linkable_config(net::Loop& loop, NodeFile node, std::str
     co_return fail(Errc::denied, "a standby cluster cannot have a second site; first run: sudo pgdba cluster promote");
   if (!typed->config.postgresql.use_slots)
     co_return fail(Errc::denied, "a second site needs a slot: sudo pgdba cluster config set postgresql.use_slots=true");
-  if (const auto rotation = read_rotation(node.in_folder("secrets")); rotation && rotation->in_progress())
+  if (const auto rotation = read_rotation(node.in_directory("secrets")); rotation && rotation->in_progress())
     co_return fail(Errc::denied, "a password rotation is unfinished: sudo pgdba cluster rotate-passwords");
   co_return config;
 }

@@ -72,9 +72,9 @@ Result<void> StandbySite::link(NodeFile& node) {
   if (!site || !site->state.standby) return fail(Errc::invalid, offer_file(node) + " does not describe a standby site");
   node.initial_config = (*offer)["config"];
   node.retry_transactions = offer->boolean("retry_transactions");
-  auto done = os::make_private_folder(node.in_folder("secrets"));
+  auto done = os::make_private_folder(node.in_directory("secrets"));
   for (const auto& [name, password] : wire::passwords_from_json((*offer)["passwords"])) {
-    if (done) done = os::write_atomic(node.in_folder("secrets/") + name, password.reveal() + "\n");
+    if (done) done = os::write_atomic(node.in_directory("secrets/") + name, password.reveal() + "\n");
   }
   return done;
 }
@@ -88,13 +88,13 @@ Outcome<void> StandbySite::wait_until_streaming(const NodeFile& node, Duration t
     auto done =
         wait_until(node, context_.loop.after(timeout), "replication from the first site", [&]() -> Result<void> {
           std::this_thread::sleep_for(200ms);
-          const Sight sight = client::observe(rest, target, 2s);
-          const MemberSight* self = sight.find(node.self.name);
+          const Sight status = client::observe(rest, target, 2s);
+          const MemberSight* self = status.find(node.self.name);
           if (self == nullptr || !self->status || !self->status->pgdba)
             return fail(Errc::unavailable, "the agent is not responding");
           const wire::PgdbaStatus& own = *self->status->pgdba;
           copying = !own.job.empty() && own.failure.empty();
-          if (copying || (sight.leader && self->state == "streaming")) return {};
+          if (copying || (status.leader && self->state == "streaming")) return {};
           return fail(Errc::unavailable, own.failure.empty() ? own.situation : own.failure);
         });
     if (!done) return done;

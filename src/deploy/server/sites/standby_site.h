@@ -20,7 +20,7 @@ class StandbySite {
   Outcome<void> wait_until_streaming(const NodeFile& node, Duration timeout);
 
   // Holds the first site's response until the creation finishes, which can be after the token has expired.
-  static std::string offer_file(const NodeFile& node) { return node.in_folder("first-site.json"); }
+  static std::string offer_file(const NodeFile& node) { return node.in_directory("first-site.json"); }
 
  private:
   Result<std::string> request(const NodeFile& node, const wire::JsonValue& site);

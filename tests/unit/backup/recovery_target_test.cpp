@@ -1,4 +1,4 @@
-#include "backup/moment.h"
+#include "backup/recovery_target.h"
 
 #include <gtest/gtest.h>
 
@@ -8,7 +8,7 @@
 namespace pgdba::backup {
 namespace {
 
-class MomentTest : public testing::Test {
+class RecoveryTargetTest : public testing::Test {
  protected:
   void TearDown() override { in_zone("UTC"); }
   static void in_zone(const char* zone) {
@@ -17,13 +17,13 @@ class MomentTest : public testing::Test {
   }
   static WallTime at(std::string_view utc) { return parse_utc(utc).value(); }
   static std::string utc(std::string_view typed) {
-    auto moment = parse_moment(typed, at("2026-12-18T20:00:00Z"));
-    if (!moment) return moment.error().text;
-    return moment->kind == Moment::Kind::time ? format_utc(moment->time) : "no time";
+    auto target = parse_recovery_target(typed, at("2026-12-18T20:00:00Z"));
+    if (!target) return target.error().text;
+    return target->kind == RecoveryTarget::Kind::time ? format_utc(target->time) : "no time";
   }
 };
 
-TEST_F(MomentTest, TimeWithoutAZoneIsTheCallers) {
+TEST_F(RecoveryTargetTest, TimeWithoutAZoneIsTheCallers) {
   in_zone("Europe/Berlin");
   EXPECT_EQ(utc("2026-12-18 15:04"), "2026-12-18T14:04:00.000000Z");
   EXPECT_EQ(utc("2026-07-18 15:04:05"), "2026-07-18T13:04:05.000000Z");
@@ -33,7 +33,7 @@ TEST_F(MomentTest, TimeWithoutAZoneIsTheCallers) {
   EXPECT_EQ(utc("03:04"), "2026-12-18T19:04:00.000000Z") << "there it is the 19th already";
 }
 
-TEST_F(MomentTest, ZoneThatIsGivenCounts) {
+TEST_F(RecoveryTargetTest, ZoneThatIsGivenCounts) {
   in_zone("Asia/Shanghai");
   EXPECT_EQ(utc("2026-12-18 15:04:05.25 UTC"), "2026-12-18T15:04:05.250000Z");
   EXPECT_EQ(utc("2026-12-18T15:04:05,25+00:00"), "2026-12-18T15:04:05.250000Z");
@@ -45,24 +45,24 @@ TEST_F(MomentTest, ZoneThatIsGivenCounts) {
   EXPECT_NE(utc("2026-12-18 15:04 Berlin").find("time zone Berlin is unknown"), std::string::npos);
 }
 
-TEST_F(MomentTest, TimeThatClocksRepeatOrLeaveOutIsRefused) {
+TEST_F(RecoveryTargetTest, TimeThatClocksRepeatOrLeaveOutIsRefused) {
   in_zone("Europe/Berlin");
   EXPECT_NE(utc("2026-10-25 02:30").find("a clock change repeated it"), std::string::npos);
   EXPECT_NE(utc("2026-03-29 02:30").find("a clock change skipped it"), std::string::npos);
   EXPECT_EQ(utc("2026-10-25 02:30 +02:00"), "2026-10-25T00:30:00.000000Z");
 }
 
-TEST_F(MomentTest, Ago) {
+TEST_F(RecoveryTargetTest, Ago) {
   EXPECT_EQ(utc("10 min ago"), "2026-12-18T19:50:00.000000Z");
   EXPECT_EQ(utc("2h ago"), "2026-12-18T18:00:00.000000Z");
 }
 
-TEST_F(MomentTest, WhatIsNoTimeIsSaid) {
+TEST_F(RecoveryTargetTest, WhatIsNoTimeIsSaid) {
   for (const char* typed : {"2026-13-18 15:04", "2026-12-18", "2026-12-18 25:04", "2026-12-18 15:04 tomorrow"})
     EXPECT_NE(utc(typed).find("could not read"), std::string::npos) << typed;
 }
 
-TEST_F(MomentTest, CommonFormatsAreTimes) {
+TEST_F(RecoveryTargetTest, CommonFormatsAreTimes) {
   in_zone("Asia/Shanghai");  // 2026-12-19 04:00
   for (const char* typed : {"2026/12/18 15:04:00",
                             "2026.12.18 15:04",
@@ -96,7 +96,7 @@ TEST_F(MomentTest, CommonFormatsAreTimes) {
   EXPECT_EQ(utc("Sun Dec  6 09:05:00 CST 2026"), "2026-12-06T01:05:00.000000Z");
 }
 
-TEST_F(MomentTest, AmbiguousTimesAreRefused) {
+TEST_F(RecoveryTargetTest, AmbiguousTimesAreRefused) {
   in_zone("Europe/Berlin");
   for (const char* typed : {"03/04/2026 15:04",
                             "12/18/26 15:04",
@@ -125,26 +125,26 @@ TEST_F(MomentTest, AmbiguousTimesAreRefused) {
   EXPECT_EQ(utc("2026-10-25 02:30 CEST"), "2026-10-25T00:30:00.000000Z") << "the abbreviation decides";
 }
 
-TEST_F(MomentTest, NamesOfRestorePointsAreNotTimes) {
+TEST_F(RecoveryTargetTest, NamesOfRestorePointsAreNotTimes) {
   for (const char* typed : {"before-import", "v1.2.3", "1.2.3", "42", "release 2026-12-18", "monday_deploy", "s", "t1"})
-    EXPECT_EQ(parse_moment(typed, WallTime()).value_or(Moment()).name, typed);
-  EXPECT_EQ(parse_moment("name:20261218", WallTime()).value().name, "20261218");
+    EXPECT_EQ(parse_recovery_target(typed, WallTime()).value_or(RecoveryTarget()).name, typed);
+  EXPECT_EQ(parse_recovery_target("name:20261218", WallTime()).value().name, "20261218");
 }
 
-TEST_F(MomentTest, OtherTargets) {
-  const auto parse = [](std::string_view text) { return parse_moment(text, WallTime()).value(); };
-  EXPECT_EQ(parse("latest").kind, Moment::Kind::latest);
-  EXPECT_EQ(parse("0/7000028").kind, Moment::Kind::lsn);
+TEST_F(RecoveryTargetTest, OtherTargets) {
+  const auto parse = [](std::string_view text) { return parse_recovery_target(text, WallTime()).value(); };
+  EXPECT_EQ(parse("latest").kind, RecoveryTarget::Kind::latest);
+  EXPECT_EQ(parse("0/7000028").kind, RecoveryTarget::Kind::lsn);
   EXPECT_EQ(parse("0/7000028").lsn.bytes, 0x7000028U);
-  EXPECT_EQ(parse("before the import").kind, Moment::Kind::name);
+  EXPECT_EQ(parse("before the import").kind, RecoveryTarget::Kind::name);
   EXPECT_EQ(parse("before the import").name, "before the import");
 }
 
-TEST_F(MomentTest, IsSaidBackInBothZones) {
+TEST_F(RecoveryTargetTest, IsSaidBackInBothZones) {
   in_zone("Europe/Berlin");
-  auto moment = parse_moment("2026-12-18 15:04", WallTime());
-  ASSERT_TRUE(moment);
-  EXPECT_EQ(describe(*moment), "2026-12-18 15:04:00 +0100 (2026-12-18T14:04:00.000000Z)");
+  auto target = parse_recovery_target("2026-12-18 15:04", WallTime());
+  ASSERT_TRUE(target);
+  EXPECT_EQ(describe(*target), "2026-12-18 15:04:00 +0100 (2026-12-18T14:04:00.000000Z)");
 }
 
 }  // namespace
