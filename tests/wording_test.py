@@ -3,6 +3,9 @@
 WORDS lists nonstandard expressions with their replacements. Only prose is checked: code blocks, inline code, link targets and the tables in
 QUOTED_TABLES are skipped, so put program output and identifiers in backticks. Each pattern must be narrow enough to accept ordinary English;
 add such a sentence to STANDARD when you narrow one.
+
+The C++ files in src/ and sim/ that are new since the first release must not use SOURCE_WORDS in identifiers or comments. Names that they share with older
+files are permitted.
 """
 import os
 import pathlib
@@ -66,6 +69,18 @@ The difference lies in the timeout. This makes a cluster unavailable. At any giv
 The agent keeps its server running.
 We recommend an amendment. Make sure that the gateway is open. The update brings it in line with PgBouncer's word for a backend."""
 
+SOURCE_WORDS = {
+    "patience": "timeout",
+    "folder": "directory",
+    "door": "connection info",
+    "mend": "fix, repair",
+    "moment": "recovery target, timestamp",
+    "sight": "status",
+}
+SOURCE_WORD = re.compile(rf"({'|'.join(SOURCE_WORDS)})(?:s|ed|ing)?", re.I)
+CPP_TOKEN = re.compile(r"(?P<comment>//[^\n]*|/\*.*?\*/)|"
+                       r"""R"(?P<tag>\w*)\(.*?\)(?P=tag)"|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])+'|\d[\w']*|(?P<name>\w+)""", re.S)
+
 
 def english_pages():
     listed = subprocess.run(["git", "ls-files", "-co", "--exclude-standard", "*.md"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
@@ -107,6 +122,61 @@ def test_page_uses_standard_terms(name):
     found = findings(name, (ROOT / name).read_text())
     if found:
         pytest.fail("\n".join(found), pytrace=False)
+
+
+def cpp_sources():
+    """Two dictionaries from path to text: the files of the first release, and the newer files."""
+    released = ROOT / "tests" / "released" / "7046e0a"
+    old = set((released / "sources.txt").read_text().splitlines())
+    for before, after in map(str.split, (released / "moved.txt").read_text().splitlines()):
+        if before in old:
+            old.add(after)
+    paths = [path for top in ("src", "sim", "tests/unit", "fuzz") for path in sorted((ROOT / top).rglob("*")) if path.suffix in (".h", ".cpp")]
+    texts = {str(path.relative_to(ROOT)): path.read_text() for path in paths}
+    return {name: text for name, text in texts.items() if name in old}, {name: text for name, text in texts.items() if name not in old}
+
+
+def identifiers(texts):
+    return {token["name"] for text in texts for token in CPP_TOKEN.finditer(text)}
+
+
+def is_member(name, text, token):
+    """Whether the token accesses a member, or declares one in a header."""
+    before = text[text.rfind("\n", 0, token.start()) + 1:token.start()]
+    return before.endswith((".", "->", "::")) or (name.endswith(".h") and not set("(,") & set(before) and text.startswith((";", " =", "{", "("), token.end()))
+
+
+def source_findings(name, text, shared):
+    """A plain word such as `folder` is shared only as a member: a variable or parameter of that name belongs to its own file."""
+    for token in CPP_TOKEN.finditer(text):
+        # Comments can name files, and members in backticks.
+        words = re.findall(r"\w+", re.sub(r"[\w/]+\.(?:h|cpp)\b|`[\w.:>()-]+`", "", token["comment"])) if token["comment"] else [token["name"] or ""]
+        for word in words:
+            is_plain = word.islower() and SOURCE_WORD.fullmatch(word)
+            if word in shared and (not is_plain or (token["name"] and is_member(name, text, token))):
+                continue
+            for found in filter(None, map(SOURCE_WORD.fullmatch, re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+", word))):
+                line = text.count("\n", 0, token.start()) + 1
+                yield f'{name}:{line}: instead of "{word}", write: {SOURCE_WORDS[found[1].lower()]}'
+
+
+def test_newer_sources_use_standard_terms():
+    old, new = cpp_sources()
+    shared = identifiers(old.values()) & identifiers(text for name, text in (old | new).items() if name.endswith(".h"))
+    found = [finding for name, text in new.items() if name.startswith(("src/", "sim/")) for finding in source_findings(name, text, shared)]
+    if found:
+        pytest.fail("\n".join(found), pytrace=False)
+
+
+def test_nonstandard_source_is_detected():
+    source = """// Mends the Sight (wire/sight.h); an amendment.
+void check(Door target, Duration patience, int kMaxFolders) { list_folder(spec.folder, "moment", 1'000); }"""
+    assert list(source_findings("a.cpp", source, {"Sight", "patience", "folder", "list_folder"})) == [
+        'a.cpp:1: instead of "Mends", write: fix, repair',
+        'a.cpp:2: instead of "Door", write: connection info',
+        'a.cpp:2: instead of "patience", write: timeout',
+        'a.cpp:2: instead of "kMaxFolders", write: directory',
+    ]
 
 
 @pytest.fixture(scope="module")
