@@ -27,7 +27,7 @@ std::string s3_uri_style(const wire::BackupPlan& plan, const std::string& bucket
   return plan.endpoint.empty() && bucket.find('.') == std::string::npos ? "host" : "path";
 }
 
-// BUCKET.ENDPOINT is no host name for these.
+// BUCKET.ENDPOINT is not a valid host name for these endpoints.
 bool is_address_endpoint(const std::string& endpoint) {
   const std::string host = endpoint.substr(0, endpoint.find(':'));
   in_addr address{};
@@ -144,7 +144,7 @@ Result<void> detect_uri_style(Runner& runner, Repository& repository) {
 }
 
 std::string restore_command(const std::string& stanza) {
-  // PostgreSQL ends when this command is not found, so each failure becomes "the archive does not have it".
+  // PostgreSQL exits if this command is not found, so every failure is reported as a file missing from the archive.
   return fmt::format(
       R"(case "%p" in pg_wal/*) test -e "$PWD.pgdba/backup/behind";; esac && {} archive-get %f "%p" || exit 1)",
       wire::pgbackrest_command(stanza));
@@ -190,10 +190,10 @@ Result<void> create_stanza(Runner& runner, const Repository& repository, const s
       .map([](const std::string&) {});
 }
 
-ScratchFolder::ScratchFolder(std::string folder) : path(std::move(folder)) {
+ScratchDirectory::ScratchDirectory(std::string directory) : path(std::move(directory)) {
   (void)os::remove_tree(path);
 }
-ScratchFolder::~ScratchFolder() {
+ScratchDirectory::~ScratchDirectory() {
   (void)os::remove_tree(path);
 }
 

@@ -12,11 +12,11 @@ namespace pgdba::cli {
 
 namespace {
 
-// A replica's page stays when the leader fails, which is what people want to watch.
-std::string member_to_watch(const Sight& sight) {
+// Prefers a replica, whose page remains available during a failover.
+std::string member_to_watch(const Sight& status) {
   auto streams = std::ranges::find_if(
-      sight.members, [](const MemberSight& member) { return member.status && member.state == "streaming"; });
-  return streams != sight.members.end() ? streams->endpoint : client::best_endpoint(sight);
+      status.members, [](const MemberSight& member) { return member.status && member.state == "streaming"; });
+  return streams != status.members.end() ? streams->endpoint : client::best_endpoint(status);
 }
 
 // Whether a browser was asked to; what it makes of it, it shows.

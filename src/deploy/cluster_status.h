@@ -23,12 +23,12 @@ struct EtcdSight {
   std::optional<int64_t> restarts;
 };
 
-// Beside Sight: only of managed clusters. From the process table, or from Docker.
+// Supplements Sight for managed clusters, from the process table or from Docker.
 struct MachineSight {
   struct Part {
     std::string name;
-    std::optional<local::NodePids> pids;  // the pooler's is that of an agent; of containers there are none
-    std::string state;                    // running, stopped, killed, frozen, crashed, down
+    std::optional<NodePids> pids;  // the pooler's is that of an agent; of containers there are none
+    std::string state;             // running, stopped, killed, frozen, crashed, down
     int64_t restarts = 0;
     std::string last_exit;  // empty: never
     std::string log_dir{}, data_dir{};

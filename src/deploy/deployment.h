@@ -59,8 +59,8 @@ class PasswordHosts;
 struct PasswordStore {
   os::Identity owner;
   std::string member;  // the only member that reads this store; empty: all do
-  std::function<Result<local::Secrets>()> read;
-  std::function<Result<void>(const local::Secrets&)> write;  // also regenerates the files that contain them
+  std::function<Result<Secrets>()> read;
+  std::function<Result<void>(const Secrets&)> write;  // also regenerates the files that contain them
 };
 
 struct BackupEnvironment {
@@ -88,10 +88,10 @@ class Deployment {
   virtual std::vector<CertificateExpiry> certificates(Context&) const { return {}; }
   virtual std::optional<Recommendation> check_etcd_access() const { return {}; }
 
-  virtual Urls urls(const Sight& sight) const = 0;  // as `status` shows them
+  virtual Urls urls(const Sight& status) const = 0;  // as `status` shows them
   virtual Outcome<Connections> connections() const = 0;
   virtual Outcome<PsqlLaunch> psql(Context& context) const = 0;
-  virtual Door member_connection(const Sight& sight, size_t index) const = 0;
+  virtual ConnectionInfo member_connection(const Sight& status, size_t index) const = 0;
   virtual Outcome<PasswordStore> password_store() const = 0;
   virtual Outcome<std::shared_ptr<PasswordHosts>> password_hosts() const = 0;
   // Returns null if the caller cannot read the superuser's password.
@@ -99,7 +99,7 @@ class Deployment {
 
   // Validates and expands the names for read_logs(). No name selects all sources.
   virtual Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const = 0;
-  virtual Outcome<void> read_logs(const LogsOptions& options, const local::LogSink& sink) const = 0;
+  virtual Outcome<void> read_logs(const LogsOptions& options, const LogSink& sink) const = 0;
   virtual std::optional<CapturedLog> capture_log() const { return {}; }  // recent lines that are not in files()
 
   virtual Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const = 0;

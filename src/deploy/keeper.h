@@ -1,11 +1,11 @@
-// `pgdba keeper CLUSTER`: the process on each server that has duties when nobody types a command. It lets servers join
-// that show a token (where it has the authority's key), renews certificates (renewal.h), and keeps the addresses in
-// this server's files up to date, so that everything finds an etcd after a reboot, whoever has left since.
+// `pgdba keeper CLUSTER`: the background service on each server. It admits servers that present a token (if it has the
+// authority's key), renews certificates (renewal.h), and keeps the addresses in this server's files current, so that
+// all services can reach etcd after a reboot even if servers have left.
 #pragma once
 
 #include <string>
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 // Until SIGTERM. Returns the exit code.
 int keeper_main(const std::string& cluster);
@@ -14,4 +14,4 @@ int keeper_main(const std::string& cluster);
 // address (server/node_copy.h). Prints the reason.
 bool may_start_service(const std::string& argument);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <thread>
 
 #include "base/text.h"
 
@@ -13,8 +12,8 @@ namespace {
 
 constexpr Duration kProgramSurveyTimeout = 5s;
 
-void mark_outdated_members(const deploy::ProgramSurvey& survey, Sight& sight) {
-  for (MemberSight& member : sight.members) {
+void mark_outdated_members(const deploy::ProgramSurvey& survey, Sight& status) {
+  for (MemberSight& member : status.members) {
     const auto* entry = survey.find(member.name, "postgres");
     if (entry == nullptr || !entry->state.outdated || !member.status) continue;
     member.pending_restart = true;
@@ -25,10 +24,10 @@ void mark_outdated_members(const deploy::ProgramSurvey& survey, Sight& sight) {
 
 }  // namespace
 
-bool back_in(const Sight& sight, const std::string& name) {
-  const MemberSight* member = sight.find(name);
+bool back_in(const Sight& status, const std::string& name) {
+  const MemberSight* member = status.find(name);
   if (!member || !member->status) return false;
-  return sight.leader == name ? sight.leader_answers : member->replicates();
+  return status.leader == name ? status.leader_answers : member->replicates();
 }
 
 void mark_outdated_postgres(ClusterAction& action) {
@@ -111,18 +110,17 @@ Outcome<void> PendingUpdates::request_restart(const deploy::ProgramSurvey::Entry
 }
 
 Outcome<void> PendingUpdates::wait_until_current(const wire::ProgramState& program, bool rejoins) {
-  const BootTime deadline = action_.context.loop.after(from_seconds(options_.timeout_s));
+  const Wait wait(action_.context.loop.after(from_seconds(options_.timeout_s)), 100ms);
   for (;; refresh()) {
     const auto* entry = survey_.find(program.host, program.program);
     const bool current = entry != nullptr && !entry->state.outdated;
     // Only a status that is newer than the survey is certain to come from the new process.
     if (current && (!rejoins || back_in(action_.look_again(), program.host))) return {};
-    if (action_.context.loop.now() >= deadline)
+    if (!wait.more())
       return give_up(
           Exit::timed_out,
           program.label() + (current ? " has not rejoined the cluster" : " is not running the installed executable"),
           action_.status_command());
-    std::this_thread::sleep_for(100ms);
   }
 }
 

@@ -5,10 +5,10 @@
 
 #include <algorithm>
 #include <csignal>
-#include <thread>
 
 #include "base/text.h"
 #include "deploy/supervisor/supervisor.h"
+#include "deploy/wait.h"
 #include "os/clock.h"
 #include "os/control_socket.h"
 #include "os/executable.h"
@@ -52,7 +52,7 @@ bool lacks_control_socket(const os::ProcessId& process) {
 }
 
 Result<void> wait_for_new_executable(const HostService& service) {
-  for (const BootTime deadline = os::boot_now() + 20s; os::boot_now() < deadline; std::this_thread::sleep_for(50ms)) {
+  for (const Wait wait(os::boot_now() + 20s, 50ms); !wait.expired(); wait.sleep()) {
     const auto found = service_processes(service);
     if (!found.empty() && !runs_old_executable(found.front()) && os::connect_to_control(found.front())) return {};
   }
@@ -61,13 +61,13 @@ Result<void> wait_for_new_executable(const HostService& service) {
 
 // The supervised processes keep running, and the new supervisor adopts them.
 Result<void> replace_supervisor(const HostService& service, const os::Identity& owner, const std::string& path) {
-  const local::Supervised supervised(service.argv[2]);
-  if (const auto process = supervised.running(local::Supervised::supervisor)) {
+  const Supervised supervised(service.argv[2]);
+  if (const auto process = supervised.running(Supervised::supervisor)) {
     if (!os::runs_other_file(process->pid, path)) return {};
     os::send_signal(*process, SIGTERM);
     if (!os::wait_gone({*process}, 10s)) return fail(Errc::invalid, "the supervisor did not exit");
   }
-  return local::start_supervisor(supervised, service.argv[3], owner, path == "/proc/self/exe" ? "" : path)
+  return start_supervisor(supervised, service.argv[3], owner, path == "/proc/self/exe" ? "" : path)
       .map([](const os::ProcessId&) {});
 }
 

@@ -12,24 +12,24 @@ namespace pgdba::deploy {
 
 namespace {
 
-Target managed_target(const local::ClusterFile& cluster) {
+Target managed_target(const ClusterFile& cluster) {
   Target out;
   out.name = cluster.name;
   out.scope = cluster.compose ? cluster.compose->scope : cluster.name;
   for (const auto& node : cluster.nodes) out.members.push_back({node.name, cluster.rest_url(node)});
-  if (auto secret = local::read_rest_secret(cluster))
-    out.credentials = {cluster.compose ? cluster.compose->rest_user : local::kRestUser, std::move(*secret)};
+  if (auto secret = read_rest_secret(cluster))
+    out.credentials = {cluster.compose ? cluster.compose->rest_user : kRestUser, std::move(*secret)};
   return out;
 }
 
 // The process table knows why a member is silent.
-void explain_silence(Sight& sight, const MachineSight& machine) {
-  for (MemberSight& member : sight.members) {
+void explain_silence(Sight& status, const MachineSight& machine) {
+  for (MemberSight& member : status.members) {
     auto node = std::ranges::find(machine.nodes, member.name, &MachineSight::Part::name);
     if (node == machine.nodes.end() || member.status) continue;
     std::string before = member.state;
     if (!node->running()) {
-      // What others still read in etcd about it is of the past.
+      // Its key in etcd, which other members still report, is outdated.
       member.role.reset();
       member.timeline.reset();
       member.lsn.reset();
@@ -46,15 +46,15 @@ void explain_silence(Sight& sight, const MachineSight& machine) {
     }
     if (member.state == before) continue;
     // Whatever was wrong with it by what others still read about it.
-    std::erase_if(sight.problems,
+    std::erase_if(status.problems,
                   [&](const std::string& problem) { return problem.starts_with(member.name + " is "); });
-    sight.problems.push_back(fmt::format("{} is {}", member.name, member.state));
+    status.problems.push_back(fmt::format("{} is {}", member.name, member.state));
   }
 }
 
 }  // namespace
 
-LocalDeployment::LocalDeployment(local::ClusterFile cluster, os::Identity identity)
+LocalDeployment::LocalDeployment(ClusterFile cluster, os::Identity identity)
     : Deployment(managed_target(cluster), std::move(identity)), cluster_(std::move(cluster)) {}
 
 FullSight LocalDeployment::query_members(Rest& rest, Duration timeout, std::optional<MachineSight> machine) const {
@@ -124,7 +124,7 @@ Outcome<Connections> LocalDeployment::connections() const {
   if (cluster_.secure_etcd) {
     std::vector<std::string> endpoints;
     for (const auto& member : cluster_.etcd) endpoints.push_back(cluster_.client_url(member));
-    const auto tls = local::etcd_tls_files(cluster_);
+    const auto tls = etcd_tls_files(cluster_);
     out.extra_variables.insert(out.extra_variables.end(),
                                {{"ETCDCTL_ENDPOINTS", join(endpoints, ",")},
                                 {"ETCDCTL_CACERT", tls.ca},
@@ -135,13 +135,13 @@ Outcome<Connections> LocalDeployment::connections() const {
   return out;
 }
 
-Door LocalDeployment::member_connection(const Sight& sight, size_t index) const {
-  const std::string& name = sight.members[index].name;
+ConnectionInfo LocalDeployment::member_connection(const Sight& status, size_t index) const {
+  const std::string& name = status.members[index].name;
   const auto* node = cluster_.find_node(name);
   if (!node) return {name, {}, {}, "the member was not created by `pgdba up`"};
-  const std::string command = sight.leader == name ? fmt::format("pgdba psql{} --", target().flag())
-                                                   : fmt::format("PGPASSFILE={} psql -h 127.0.0.1 -p {} -U postgres",
-                                                                 cluster_.passfile(), node->pg_port);
+  const std::string command = status.leader == name ? fmt::format("pgdba psql{} --", target().flag())
+                                                    : fmt::format("PGPASSFILE={} psql -h 127.0.0.1 -p {} -U postgres",
+                                                                  cluster_.passfile(), node->pg_port);
   return {name, superuser_at(cluster_, node->pg_port), command, {}};
 }
 
@@ -168,11 +168,11 @@ Outcome<std::vector<std::string>> LocalDeployment::select_services(const std::ve
   return out;
 }
 
-net::PgTarget superuser_at(const local::ClusterFile& cluster, uint16_t port) {
+net::PgTarget superuser_at(const ClusterFile& cluster, uint16_t port) {
   net::PgTarget out;
   out.host = "127.0.0.1";
   out.port = port;
-  out.user = local::kSuperuser;
+  out.user = kSuperuser;
   out.passfile = cluster.passfile();
   out.application_name = "pgdba_probe";
   out.sslmode = "disable";
@@ -190,7 +190,7 @@ Outcome<os::FileLock> lock_cluster(const Progress& progress, const std::string& 
 std::set<uint16_t> registered_ports(const client::Registry& registry) {
   std::set<uint16_t> out;
   for (const Registered& entry : registry.read().value_or(std::vector<Registered>())) {
-    const auto cluster = entry.managed ? local::read_cluster_file(entry.root) : fail(Errc::not_found, "");
+    const auto cluster = entry.managed ? read_cluster_file(entry.root) : fail(Errc::not_found, "");
     if (cluster) std::ranges::copy(cluster->ports(), std::inserter(out, out.end()));
   }
   return out;
@@ -198,7 +198,7 @@ std::set<uint16_t> registered_ports(const client::Registry& registry) {
 
 bool several_known(const Context& context) {
   const auto known = context.registry.read();
-  return known && known->size() + node::clusters_here().size() > 1;
+  return known && known->size() + clusters_here().size() > 1;
 }
 
 }  // namespace pgdba::deploy

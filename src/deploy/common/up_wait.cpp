@@ -3,13 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <thread>
 
 #include "base/text.h"
 #include "client/write_probe.h"
 #include "deploy/common/etcd_tls.h"
 #include "deploy/common/pooler_login.h"
-#include "deploy/poll_interval.h"
+#include "deploy/wait.h"
 #include "wire/config_json.h"
 
 namespace pgdba::deploy {
@@ -19,7 +18,7 @@ namespace {
 constexpr Duration kPoll = 20ms;
 
 // If a node refuses the stored password, the write goes through its socket.
-Result<void> write_at_port(net::Loop& loop, const local::ClusterFile& cluster, uint16_t port, Duration patience) {
+Result<void> write_at_port(net::Loop& loop, const ClusterFile& cluster, uint16_t port, Duration patience) {
   net::PgTarget target = superuser_at(cluster, port);
   auto written = client::write_once(loop, target, patience);
   if (written || written.error().code != Errc::denied || cluster.compose) return written;
@@ -40,8 +39,8 @@ Waiting::Waiting(Context& context, const LocalDeployment& deployment, std::funct
       rest_(context.loop, deployment.target().credentials, deployment.target().tls),
       deadline_(deadline) {}
 
-Outcome<void> Waiting::peer(const local::ClusterFile::Etcd& member) {
-  Rest plain(context_.loop, {}, local::etcd_tls_context(cluster()));  // no business of etcd's who we are to the agents
+Outcome<void> Waiting::peer(const ClusterFile::Etcd& member) {
+  Rest plain(context_.loop, {}, etcd_tls_context(cluster()));  // no business of etcd's who we are to the agents
   std::string url = member.peer_url() + "/members";
   return until(member.name + " to respond to its peers", [&] {
     auto answer = plain.call({.url = url}, 300ms);
@@ -119,7 +118,7 @@ Outcome<void> Waiting::write() {
 }
 
 Outcome<void> Waiting::pooler() {
-  const local::ClusterFile& cluster = deployment_.cluster();
+  const ClusterFile& cluster = deployment_.cluster();
   if (cluster.pooler_port == 0) return {};
   std::string why;
   bool outdated = false;  // a stored password; waiting does not help, and the status that follows has the command
@@ -129,7 +128,7 @@ Outcome<void> Waiting::pooler() {
     auto patience = std::min<Duration>(deadline_ - context_.loop.now(), 5s);
     Result<void> step = fail(Errc::unavailable, "no leader");
     if (node && !may_ask) {
-      step = local::read_pooler_secret(cluster).and_then(
+      step = read_pooler_secret(cluster).and_then(
           [&](const Secret& password) { return ensure_pooler_login(context_.loop, superuser_at(cluster, node->pg_port), password, patience); });
     }
     may_ask = may_ask || step.has_value();
@@ -188,8 +187,9 @@ Outcome<void> Waiting::synchronous() {
 
 void Waiting::settle() {
   // An engine from version 25 on asks a container that is starting each five seconds, whatever its interval.
-  BootTime enough = context_.loop.after(cluster().compose ? 7s : 1s);
-  for (look_closely(); !full_.sight.healthy() && context_.loop.now() < enough; look_closely()) std::this_thread::sleep_for(kPoll);
+  const Wait wait(context_.loop.after(cluster().compose ? 7s : 1s), kPoll);
+  do look_closely();
+  while (!full_.sight.healthy() && wait.more());
 }
 
 Failure Waiting::wrong_password(const std::string& why) const {
@@ -198,21 +198,20 @@ Failure Waiting::wrong_password(const std::string& why) const {
 }
 
 Outcome<void> Waiting::until(const std::string& what, const std::function<bool()>& holds) {
-  const BootTime began = context_.loop.now();
+  const Wait wait(deadline_, kPoll, 250ms);
   while (!holds()) {
     if (auto broken = hopeless_(); broken) return tl::unexpected(*broken);
-    if (context_.loop.now() >= deadline_) {
+    if (!wait.more()) {
       std::string seen = full_.sight.problems.empty() ? "" : " Last status: " + join(full_.sight.problems, "; ") + ".";
       return give_up(Exit::timed_out,
                      fmt::format("timed out waiting for {}.{} The started processes keep running", what, seen),
                      fmt::format("pgdba status{0}   pgdba logs{0}", deployment_.target().flag()));
     }
-    std::this_thread::sleep_for(poll_interval(context_.loop.now() - began));
   }
   return {};
 }
 
-Outcome<void> wait_serving(Progress& progress, Waiting& waiting, const local::ClusterFile& cluster) {
+Outcome<void> wait_serving(Progress& progress, Waiting& waiting, const ClusterFile& cluster) {
   if (auto done = waiting.leader(); !done) return done;
   const bool standby = waiting.full().sight.standby_cluster();
   progress.phase(fmt::format("{} is the {}leader", *waiting.full().sight.leader, standby ? "standby " : ""));

@@ -14,19 +14,19 @@ namespace pgdba::deploy {
 
 namespace {
 
-std::string down_word(const local::ProcessReport& report) {
-  if (report.want == local::Want::killed) return "killed";
-  if (report.want == local::Want::stopped) return "stopped";
+std::string down_word(const ProcessReport& report) {
+  if (report.want == Want::killed) return "killed";
+  if (report.want == Want::stopped) return "stopped";
   return report.exits.last.empty() ? "down" : "crashed";
 }
 
-std::string state_of(const local::ProcessReport& report) {
+std::string state_of(const ProcessReport& report) {
   return report.frozen ? "frozen" : report.id ? "running" : down_word(report);
 }
 
-MachineSight look_at_machine(const local::Machine& machine) {
+MachineSight look_at_machine(const Machine& machine) {
   MachineSight out;
-  auto part = [](const local::ProcessReport& report, local::NodePids pids) {
+  auto part = [](const ProcessReport& report, NodePids pids) {
     return MachineSight::Part{report.name, pids, state_of(report), report.exits.restarts, report.exits.last};
   };
   for (const auto& node : machine.cluster().nodes) {
@@ -36,13 +36,13 @@ MachineSight look_at_machine(const local::Machine& machine) {
   }
   for (const auto& member : machine.cluster().etcd) {
     auto report = machine.report(member.name);
-    EtcdSight sight{member.name, machine.cluster().client_url(member), {}, false, false, {}, report.exits.restarts};
-    if (report.id) sight.pid = report.id->pid;
-    sight.state = state_of(report);
-    out.etcd.push_back(std::move(sight));
+    EtcdSight status{member.name, machine.cluster().client_url(member), {}, false, false, {}, report.exits.restarts};
+    if (report.id) status.pid = report.id->pid;
+    status.state = state_of(report);
+    out.etcd.push_back(std::move(status));
   }
   if (machine.cluster().pooler_port != 0) {
-    auto report = machine.report(local::kPooler);
+    auto report = machine.report(kPooler);
     out.pooler = part(report, {report.id ? std::optional(report.id->pid) : std::nullopt, {}, {}});
   }
   out.pooler_port = machine.cluster().pooler_port;
@@ -52,19 +52,19 @@ MachineSight look_at_machine(const local::Machine& machine) {
   return out;
 }
 
-// A clone that fails again and again looks like one that takes long.
-void explain_clones(Sight& sight, const local::ClusterFile& cluster) {
-  for (const MemberSight& member : sight.members) {
-    const std::string why = local::why_unusable(cluster, member.name);
+// Without this, a clone that fails repeatedly is indistinguishable from a slow one.
+void explain_clones(Sight& status, const ClusterFile& cluster) {
+  for (const MemberSight& member : status.members) {
+    const std::string why = why_unusable(cluster, member.name);
     // A clone writes that mark before it begins, in case it does not finish.
     if (member.status && member.state == "creating replica" && why.ends_with("was interrupted")) continue;
-    for (std::string& problem : sight.problems) {
+    for (std::string& problem : status.problems) {
       if (!why.empty() && problem == fmt::format("{} is {}", member.name, member.state)) problem += ": " + why;
     }
   }
 }
 
-void look_at_etcd(Rest& rest, MachineSight& machine, Duration patience) {
+void look_at_etcd(Rest& rest, MachineSight& machine, Duration timeout) {
   std::vector<client::Call> calls;
   std::vector<EtcdSight*> asked;
   for (EtcdSight& member : machine.etcd) {
@@ -73,7 +73,7 @@ void look_at_etcd(Rest& rest, MachineSight& machine, Duration patience) {
     asked.push_back(&member);
   }
   if (calls.empty()) return;
-  const auto answers = rest.calls(calls, patience);
+  const auto answers = rest.calls(calls, timeout);
   std::vector<dcs::MemberReport> reports;
   for (size_t i = 0; i < asked.size(); ++i) {
     const auto& answer = answers[i];
@@ -93,9 +93,9 @@ void look_at_etcd(Rest& rest, MachineSight& machine, Duration patience) {
 }  // namespace
 
 FullSight ProcessDeployment::status(Rest& rest, Duration timeout) const {
-  FullSight out = query_members(rest, timeout, look_at_machine(local::Machine(cluster())));
+  FullSight out = query_members(rest, timeout, look_at_machine(Machine(cluster())));
   explain_clones(out.sight, cluster());
-  Rest etcd(rest.loop(), {}, local::etcd_tls_context(cluster()));
+  Rest etcd(rest.loop(), {}, etcd_tls_context(cluster()));
   look_at_etcd(etcd, *out.machine, timeout);
   add_service_problems(out);
   if (cluster().secure_etcd && !cluster().etcd_is_protected())

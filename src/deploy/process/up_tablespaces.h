@@ -1,4 +1,4 @@
-// Private to `up`: a cluster of an earlier version whose nodes have tablespaces in one folder gets a folder for each.
+// Private to `up`: gives each node its own tablespace directories, if an earlier version let the nodes share them.
 #pragma once
 
 #include "base/outcome.h"
@@ -8,6 +8,6 @@
 namespace pgdba::deploy {
 
 // Before anything is started. While a node runs only a warning: what it takes is `down` and `up`.
-Outcome<void> part_tablespaces(const Progress& progress, const local::Machine& machine);
+Outcome<void> part_tablespaces(const Progress& progress, const Machine& machine);
 
 }  // namespace pgdba::deploy

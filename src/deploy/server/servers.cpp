@@ -5,7 +5,7 @@
 #include "dcs/etcd.h"
 #include "deploy/common/secrets.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -23,14 +23,14 @@ net::PgTarget superuser_at(const NodeFile& node, const std::string& host, uint16
   net::PgTarget out;
   out.host = host;
   out.port = port;
-  out.user = local::kSuperuser;
+  out.user = kSuperuser;
   out.passfile = node.passfile();
   out.application_name = "pgdba_node";
   out.sslmode = "verify-ca";
   out.sslrootcert = node.authority_certificate();
   // Else libpq looks for one in root's home, which is closed to the cluster's user, and gives up.
   // PostgreSQL would reject the certificate of a pooler host, and libpq ignores a missing file.
-  out.sslcert = node.self.role == Role::pooler ? node.in_folder("no-client.crt") : node.certificate();
+  out.sslcert = node.self.role == Role::pooler ? node.in_directory("no-client.crt") : node.certificate();
   out.sslkey = node.key();
   return out;
 }
@@ -79,4 +79,4 @@ Task<Result<void>> remove_server(dcs::Store& store, std::string cluster, std::st
   co_return co_await change(store, std::move(op), deadline);
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

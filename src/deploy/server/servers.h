@@ -10,11 +10,11 @@
 #include "net/pq.h"
 #include "wire/keys.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 using wire::servers_prefix;
 
-// As the superuser, with the authority's word that it is the right server. Wants who may read the passfile.
+// Connects as the superuser and verifies the server's certificate. The caller must be able to read the password file.
 net::PgTarget superuser_at(const NodeFile& node, const std::string& host, uint16_t port);
 
 Result<std::unique_ptr<dcs::Store>> open_store(net::Loop& loop, const NodeFile& node);
@@ -25,4 +25,4 @@ Task<Result<void>> put_server(dcs::Store& store, std::string cluster, Server ser
 Task<Result<void>> put_servers(dcs::Store& store, std::string cluster, std::vector<Server> servers, BootTime deadline);
 Task<Result<void>> remove_server(dcs::Store& store, std::string cluster, std::string name, BootTime deadline);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <thread>
-
 #include "net/password.h"
 #include "ops/action.h"
 #include "ops/app/app_login.h"
@@ -57,12 +55,12 @@ Outcome<void> AppCommand::connect() {
   if (!begun) return tl::unexpected(begun.error());
   action_ = std::move(*begun);
   const Deployment& deployment = *action_->deployment;
-  const Sight& sight = action_->before;
+  const Sight& status = action_->before;
   const auto known = deployment.connections();
-  for (size_t i = 0; i < sight.members.size(); ++i) {
-    const deploy::Door member = deployment.member_connection(sight, i);
+  for (size_t i = 0; i < status.members.size(); ++i) {
+    const deploy::ConnectionInfo member = deployment.member_connection(status, i);
     if (member.closed.empty()) connections_.members.push_back(member.target);
-    if (sight.leader != member.member) continue;
+    if (status.leader != member.member) continue;
     if (!member.closed.empty() && !known) return tl::unexpected(known.error());
     primary_ = member.target;
   }
@@ -147,7 +145,7 @@ Result<void> AppCommand::create_objects(const AppLogin& login) {
 }
 
 Result<void> AppCommand::set_password(AppLogin& login) {
-  auto password = local::generate_secret();
+  auto password = deploy::generate_secret();
   if (!password) return tl::unexpected(password.error());
   login.password = std::move(*password);
   const auto verifier = net::scram_verifier(login.password, login.role);
@@ -161,8 +159,7 @@ Result<void> AppCommand::set_password(AppLogin& login) {
 void AppCommand::verify(AppAccess& access) {
   // A pooler delays further attempts after a replica has rejected a login, so the replicas get time to catch up.
   const auto position = session_.query("SELECT pg_current_wal_flush_lsn() AS lsn");
-  for (const BootTime deadline = context_.loop.after(3s); position && context_.loop.now() < deadline;
-       std::this_thread::sleep_for(25ms)) {
+  for (const Wait wait(context_.loop.after(3s), 25ms); position && !wait.expired(); wait.sleep()) {
     const auto behind = session_.query("SELECT 1 FROM pg_stat_replication WHERE replay_lsn < " +
                                        net::quote_literal(position->text(0, "lsn").value_or("0/0")));
     if (!behind || behind->empty()) break;

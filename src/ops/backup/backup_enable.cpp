@@ -24,7 +24,7 @@ constexpr const char* kNoArchive = "true";
 
 struct Setup {
   backup::Repository repository;
-  bool takes_over = false;  // a stanza that somebody else has made
+  bool takes_over = false;  // a stanza that pgdba did not create
   bool new_key = false;
   bool restarts = false;  // archive_mode is new
 };
@@ -37,7 +37,7 @@ Outcome<void> make_keys(const BackupOptions& options, Setup& setup) {
                    "another --repo, after pgdba backup disable");
   if (options.encrypt == false) keys.cipher = {};
   setup.new_key = is_new && keys.cipher.empty() && options.encrypt.value_or(setup.repository.plan.in_s3());
-  auto cipher = setup.new_key ? local::generate_secret() : keys.cipher;
+  auto cipher = setup.new_key ? deploy::generate_secret() : keys.cipher;
   auto authority = net::make_authority("backups");
   if (!cipher || !authority) return tl::unexpected(as_failure(cipher ? authority.error() : cipher.error()));
   keys.cipher = std::move(*cipher);
@@ -115,7 +115,7 @@ Outcome<void> check_setup(const BackupSite& site, const Setup& setup) {
   return site.run_on_all(job("examine", setup.repository));
 }
 
-// Retention must not delete what somebody has kept so far, unless that person says so.
+// Retention must not delete existing backups unless the operator requests it.
 Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& repository) {
   auto catalog = site.run(site.any_member(), job("catalog", repository)).map(backup::catalog_of);
   if (!catalog) return give_up(Exit::refused, catalog.error().text, "pgdba backup list --repo " + repository.plan.repo);
@@ -124,10 +124,10 @@ Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& rep
   return {};
 }
 
-// Members with a folder of their own each would leave a part of the archive on each leader.
-Outcome<void> check_one_folder(const BackupSite& site, const std::string& folder) {
-  if (auto made = site.action->deployment->create_repository(folder); !made) return made;
-  wire::JsonValue mark = job("mark").set("folder", folder).set("word", backup::random_word());
+// If the members had separate directories, each leader would hold only a part of the archive.
+Outcome<void> check_shared_directory(const BackupSite& site, const std::string& directory) {
+  if (auto made = site.action->deployment->create_repository(directory); !made) return made;
+  wire::JsonValue mark = job("mark").set("folder", directory).set("word", backup::random_word());
   if (auto put = site.run(site.any_member(), mark.set("step", "put")); !put) return tl::unexpected(put.error());
   auto seen = site.run_on_all(mark.set("step", "find"));
   (void)site.run(site.any_member(), mark.set("step", "remove"));
@@ -136,7 +136,7 @@ Outcome<void> check_one_folder(const BackupSite& site, const std::string& folder
 
 Outcome<void> begin_archiving(Progress& progress, const BackupSite& site, const Setup& setup) {
   const wire::BackupPlan& plan = setup.repository.plan;
-  if (auto shared = plan.in_s3() ? Outcome<void>() : check_one_folder(site, plan.repo); !shared) return shared;
+  if (auto shared = plan.in_s3() ? Outcome<void>() : check_shared_directory(site, plan.repo); !shared) return shared;
   if (auto made = site.run(site.any_member(), job("create", setup.repository)); !made)
     return tl::unexpected(made.error());
   if (setup.new_key) {

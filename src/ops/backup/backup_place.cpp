@@ -4,7 +4,7 @@
 
 #include <cstdlib>
 
-#include "backup/moment.h"
+#include "backup/recovery_target.h"
 #include "base/human.h"
 #include "base/text.h"
 #include "deploy/common/cluster_file.h"
@@ -25,8 +25,8 @@ std::string first_of(std::initializer_list<std::string> values) {
 std::string variable(const Deployment* deployment, const char* name) {
   if (const char* value = std::getenv(name)) return value;
   if (deployment == nullptr) return {};
-  const auto values = local::read_key_values(deployment->backup_environment().env_file);
-  const std::string value(trim(values ? local::value_of(*values, name) : ""));
+  const auto values = deploy::read_key_values(deployment->backup_environment().env_file);
+  const std::string value(trim(values ? deploy::value_of(*values, name) : ""));
   const bool quoted =
       value.size() >= 2 && value.front() == value.back() && (value.front() == '"' || value.front() == '\'');
   return quoted ? value.substr(1, value.size() - 2) : value;
@@ -43,7 +43,7 @@ Outcome<std::string> tidy_place(std::string repo, const Deployment* deployment) 
   auto resolved = deployment != nullptr ? deployment->resolve_repository(repo) : os::real_path(repo);
   if (!resolved) return resolved;
   repo = *resolved;
-  if (auto problem = local::problem_with_root(repo))
+  if (auto problem = deploy::problem_with_root(repo))
     return give_up(Exit::refused, fmt::format("{} {}", repo, *problem), "another --repo DIR");
   return repo;
 }
@@ -114,14 +114,14 @@ Outcome<void> read_schedule(const BackupOptions& options, WallTime now, wire::Ba
   if (options.every == "never") {
     plan.every = 0s;
   } else if (!options.every.empty()) {
-    const auto ago = backup::parse_moment(options.every + " ago", now);
-    if (!ago || ago->kind != backup::Moment::Kind::time || now - ago->time < 1s)
+    const auto ago = backup::parse_recovery_target(options.every + " ago", now);
+    if (!ago || ago->kind != backup::RecoveryTarget::Kind::time || now - ago->time < 1s)
       return give_up(Exit::usage, "--every must be an interval such as 6h or 7d, or never");
     plan.every = std::chrono::round<std::chrono::seconds>(now - ago->time);
   }
   if (options.at.empty()) return {};
-  const auto today = backup::parse_moment(options.at, now);
-  if (!today || today->kind != backup::Moment::Kind::time)
+  const auto today = backup::parse_recovery_target(options.at, now);
+  if (!today || today->kind != backup::RecoveryTarget::Kind::time)
     return give_up(Exit::usage, "--at must be a time of day, such as 02:30 or '02:30 UTC'");
   plan.at = std::chrono::seconds(wire::epoch_seconds(today->time)) % 24h;
   return {};

@@ -1,8 +1,6 @@
 // Changes the role of a site. The leader's agent decides each step (agent/sites/site_api.h); this asks and reports.
 #include <fmt/format.h>
 
-#include <thread>
-
 #include "base/human.h"
 #include "ops/action.h"
 #include "ops/sites/cluster_role.h"
@@ -38,7 +36,7 @@ class SiteRoleChanger {
   Outcome<ClusterRoleChange> run();
 
  private:
-  void restart_timeout() { deadline_ = action_.context.loop.after(from_seconds(options_.timeout_s)); }
+  void restart_timeout() { wait_.set_deadline(action_.context.loop.after(from_seconds(options_.timeout_s))); }
   Outcome<wire::JsonValue> request();
   Outcome<void> confirm(const std::string& what);
   Outcome<void> confirm_change(const wire::JsonValue& site);
@@ -49,8 +47,8 @@ class SiteRoleChanger {
   const ClusterRoleOptions& options_;
   Progress& progress_;
   wire::JsonValue order_;
-  Sight sight_;
-  BootTime deadline_;
+  Sight status_;
+  Wait wait_{BootTime(), 200ms};
   ClusterRoleChange result_;
 };
 
@@ -58,8 +56,8 @@ class SiteRoleChanger {
 Outcome<wire::JsonValue> SiteRoleChanger::request() {
   wire::JsonValue waiting;
   waiting.set("result", "wait");
-  sight_ = action_.look_again();
-  const MemberSight* leader = sight_.leader_sight();
+  status_ = action_.look_again();
+  const MemberSight* leader = status_.leader_sight();
   if (leader == nullptr || !leader->status) return waiting.set("reason", "this site has no reachable leader");
   result_.leader = leader->name;
   const Duration timeout = options_.action == "demote" ? from_seconds(options_.timeout_s) + 30s : Duration(30s);
@@ -90,7 +88,7 @@ Outcome<void> SiteRoleChanger::confirm_change(const wire::JsonValue& site) {
   if (options_.action == "demote") return confirm("make this site a read-only standby of the other site");
   if (!options_.force) return confirm("make this site the primary site");
   progress_.say(describe_site_lag(site));
-  if (const auto& replica = sight_.leader_sight()->status->replica; replica && replica->replayed_timestamp)
+  if (const auto& replica = status_.leader_sight()->status->replica; replica && replica->replayed_timestamp)
     progress_.say(
         fmt::format("The last transaction replayed here committed at {}.", format_utc(*replica->replayed_timestamp)));
   progress_.warn("pgdba cannot stop the other site. If it is running, it accepts writes until it reaches this site");
@@ -141,7 +139,6 @@ Outcome<void> SiteRoleChanger::finish(const wire::JsonValue& site) {
 }
 
 Outcome<ClusterRoleChange> SiteRoleChanger::run() {
-  std::string shown;
   for (;;) {
     const auto answer = request();
     if (!answer) return tl::unexpected(answer.error());
@@ -167,11 +164,9 @@ Outcome<ClusterRoleChange> SiteRoleChanger::run() {
       progress_.plan(fmt::format("would wait: {}\n", reason));
       return result_;
     }
-    if (action_.context.loop.now() >= deadline_)
+    if (!wait_.more(progress_, reason))
       return give_up(Exit::timed_out, fmt::format("timed out: {}. Rerun the command to continue", reason),
                      action_.status_command());
-    if (std::exchange(shown, reason) != reason) progress_.say("waiting: " + reason);
-    std::this_thread::sleep_for(200ms);
   }
 }
 

@@ -31,16 +31,16 @@ constexpr Duration kOneCommand = 1h;
 constexpr Duration kGapCheck =
     60s;  // after a promotion the old primary, or its agent, has so long at least for its own WAL
 constexpr int kRefusalsInARow =
-    3;  // then the command itself seems to be at fault: no use in asking it for all the others
+    3;  // after that the command itself is probably failing, so the remaining files are skipped
 
-std::string folder(const Layout& layout) {
+std::string unarchived_directory(const Layout& layout) {
   return layout.in_state("unarchived");
 }
 std::string last_child(const Layout& layout) {
-  return folder(layout) + "/command.pid";
+  return unarchived_directory(layout) + "/command.pid";
 }
 std::string last_words(const Layout& layout) {
-  return folder(layout) + "/command.log";
+  return unarchived_directory(layout) + "/command.log";
 }
 
 // A setting as PostgreSQL would read it now, from all its files.
@@ -73,8 +73,7 @@ net::ProcessSpec shell(const Layout& layout, std::string command) {
   return spec;
 }
 
-// By restore_command; without one nothing is known, which counts as no. `ours`: the file that it must be equal to; or
-// empty.
+// Uses restore_command; without one, returns false. `ours`: the file that the archived one must equal, or empty.
 Task<bool> archive_has(Server& server, std::string name, std::string ours) {
   const Layout& layout = server.settings().layout;
   std::string command;
@@ -100,11 +99,11 @@ Task<bool> archive_has(Server& server, std::string name, std::string ours) {
 }
 
 struct GapCheck {
-  uint32_t seen = 1;  // the timeline of the last look
+  uint32_t seen = 1;  // the timeline at the last poll
   uint32_t done = 1;  // and the one for which nothing is missing any more
 };
 
-// What a primary that was lost had not archived (archive_gap.h).
+// Archives the WAL that a failed primary had not archived (archive_gap.h).
 Task<void> fill_gap(Server& server, GapCheck& check) {
   const Layout& layout = server.settings().layout;
   if (!living_postmaster(layout)) co_return;
@@ -135,8 +134,8 @@ Task<void> fill_gap(Server& server, GapCheck& check) {
 
 }  // namespace
 
-// Before a former primary's WAL is in the hands of a standby, or of a job. Without it archive_mode=on would lose what
-// is marked .ready; with archive_mode=always a standby archives as a primary does.
+// Call before a former primary starts as a standby or a job modifies its WAL. Otherwise archive_mode=on would lose the
+// segments marked .ready. With archive_mode=always, a standby archives like a primary.
 Task<Result<void>> Server::keep_unarchived(NextUse next, BootTime deadline) {
   const Layout layout = settings_.layout;
   if (next == NextUse::written) {
@@ -171,7 +170,7 @@ Archiver::Archiver(Server& server) : server_(server), due_(server.loop()) {
   server.on_set_aside = [this] { due_.notify(); };
 }
 
-// A command that an earlier agent has begun goes on without it: two of them would write the same file of the archive.
+// A command started by an earlier agent may still be running, and two commands would write the same archive file.
 Task<void> Archiver::wait_for_the_last_agents() {
   auto text = os::read_data_file(last_child(server_.settings().layout), 256);
   if (!text) co_return;
@@ -185,8 +184,8 @@ Task<void> Archiver::wait_for_the_last_agents() {
 // The shell takes the mark away itself, so that a success counts whatever has become of this agent meanwhile.
 Task<Result<void>> Archiver::run_command(std::string name, std::string command) {
   const Layout& layout = server_.settings().layout;
-  const std::string path = folder(layout) + "/" + name;
-  const std::string mark = folder(layout) + "/archive_status/" + name;
+  const std::string path = unarchived_directory(layout) + "/" + name;
+  const std::string mark = unarchived_directory(layout) + "/archive_status/" + name;
   // Into a file: a pipe would end with this agent, and the command with its next word.
   net::ProcessSpec spec =
       shell(layout, fmt::format("( {}\n) && mv '{}.ready' '{}.done'", fill_command(command, path, name), mark, mark));
@@ -212,7 +211,7 @@ Task<Result<void>> Archiver::run_command(std::string name, std::string command) 
 
 // A command that refuses to overwrite fails for a file that PostgreSQL has archived just before it was killed.
 Task<bool> Archiver::is_archived(std::string name) {
-  co_return co_await archive_has(server_, name, folder(server_.settings().layout) + "/" + name);
+  co_return co_await archive_has(server_, name, unarchived_directory(server_.settings().layout) + "/" + name);
 }
 
 Task<Result<void>> Archiver::archive(std::string name) {
@@ -238,7 +237,8 @@ void Archiver::give_up_old(const std::vector<std::string>& names) {
   for (const std::string& name : names) {
     if (name.ends_with(".history")) continue;  // small, and no recovery reaches its timeline without it
     struct stat mark {};
-    if (::stat(fmt::format("{}/archive_status/{}.ready", folder(layout), name).c_str(), &mark) != 0) continue;
+    if (::stat(fmt::format("{}/archive_status/{}.ready", unarchived_directory(layout), name).c_str(), &mark) != 0)
+      continue;
     if (std::time(nullptr) - mark.st_mtime < std::chrono::duration_cast<std::chrono::seconds>(kKept).count()) continue;
     log::error(kLog,
                "gave up archiving after {} days; {} is missing from the archive unless it was archived by other means",

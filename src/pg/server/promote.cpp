@@ -33,7 +33,7 @@ constexpr const char* kReplayProgressQuery =
     "pg_is_in_recovery() AS in_recovery FROM pg_snapshot_xmax(pg_current_snapshot()) x";
 constexpr int kPollsPerProgress = 16;  // keeps the search of the WAL short after a long replay
 
-// Counts the sessions whose commits might not wait, and ends them if $1 says so.
+// Counts the sessions whose commits might not wait, and terminates them if $1 is true.
 std::string sessions_question(bool had_no_sync_names) {
   return fmt::format(
       "SELECT count(CASE WHEN $1::bool THEN pg_terminate_backend(pid) ELSE false END) AS sessions FROM "
@@ -46,7 +46,8 @@ std::string sessions_question(bool had_no_sync_names) {
 
 }  // namespace
 
-// A backend reads the catalogue for each function and operator that is new to it. That is done while nobody waits.
+// A backend reads the catalog at its first use of each function and operator. This does it before a failover needs
+// them.
 Task<void> Server::rehearse_promotion(BootTime deadline) {
   const std::vector<std::optional<std::string>> nothing(3, std::string());
   (void)co_await db_->query(std::string(kWrongRules), {}, deadline);
@@ -59,8 +60,8 @@ Task<void> Server::rehearse_promotion(BootTime deadline) {
 // it begins, and after a reload when it comes to rest. Its wait event shows that it has begun, or that it rests.
 Task<Result<void>> Server::end_sessions_that_would_not_wait(BootTime deadline) {
   const std::string sql = sessions_question(had_no_sync_names_);
-  for (const BootTime patience = loop_.after(kCheckpointerAnswers); loop_.now() < deadline;) {
-    std::string ends = loop_.now() >= patience ? "true" : "false";
+  for (const BootTime limit = loop_.after(kCheckpointerAnswers); loop_.now() < deadline;) {
+    std::string ends = loop_.now() >= limit ? "true" : "false";
     auto left = co_await query(sql, with(std::move(ends)), deadline);
     if (!left) co_return tl::unexpected(std::move(left.error()).context("while promoting"));
     if (left->integer(0, "sessions") == 0) co_return Result<void>{};
@@ -96,7 +97,7 @@ Task<Result<void>> Server::leave_recovery(uint32_t timeline, BootTime deadline) 
 }
 
 Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, BootTime deadline) {
-  const BootTime patience = std::min(deadline, loop_.after(2s));
+  const BootTime limit = std::min(deadline, loop_.after(2s));
   std::vector<std::optional<std::string>> wanted;
   wanted.emplace_back(format_ha_config(loaded));
   wanted.emplace_back(std::to_string(loaded.term));
@@ -123,7 +124,7 @@ Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, Bo
       if (auto cleared = co_await on_files(written); !cleared) co_return cleared;
       co_return co_await leave_recovery(timeline, deadline);
     }
-    if (loop_.now() >= patience)
+    if (loop_.now() >= limit)
       co_return fail(Errc::timeout, "not promoted: PostgreSQL has not loaded its configuration as a primary");
     co_await loop_.sleep_for(2ms);
   }

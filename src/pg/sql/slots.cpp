@@ -48,13 +48,12 @@ std::vector<std::optional<std::string>> with_both(const std::string& first, cons
   return out;
 }
 
-// What stays as it is until the next time is no error: in use, there already, gone already, ahead of where it should
-// go.
+// Conditions that are not errors: the slot is in use, already exists, is already dropped, or is past the target.
 bool is_harmless(std::string_view sqlstate) {
   return sqlstate == "55006" || sqlstate == "42710" || sqlstate == "42704" || sqlstate == "55000";
 }
 
-// Each statement on its own; the first problem is told when all have had their turn.
+// Runs each statement separately, and reports the first error after all have run.
 class Statements {
  public:
   Statements(Server& server, BootTime deadline) : db_(server.loop()), server_(server), deadline_(deadline) {}
@@ -200,10 +199,10 @@ std::optional<std::string> from_hex(std::string_view hex) {
 }
 
 Result<void> write_slot(const Layout& layout, const std::string& name, const std::string& state) {
-  const std::string folder = layout.in_data("pg_replslot/" + name);
-  if (::mkdir(folder.c_str(), 0700) != 0 && errno != EEXIST)
-    return os::fail_errno(Errc::unavailable, "cannot create " + folder);
-  if (auto written = os::write_durably(folder + "/state", state); !written) return written;
+  const std::string directory = layout.in_data("pg_replslot/" + name);
+  if (::mkdir(directory.c_str(), 0700) != 0 && errno != EEXIST)
+    return os::fail_errno(Errc::unavailable, "cannot create " + directory);
+  if (auto written = os::write_durably(directory + "/state", state); !written) return written;
   return os::fsync_folder(layout.in_data("pg_replslot"));
 }
 

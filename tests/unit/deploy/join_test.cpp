@@ -1,14 +1,14 @@
-#include "deploy/server/join.h"
+#include "deploy/server/join/join.h"
 
 #include <gtest/gtest.h>
 
 #include <thread>
 
-#include "deploy/server/etcd_members.h"
-#include "deploy/server/token.h"
+#include "deploy/server/etcd/etcd_members.h"
+#include "deploy/server/join/token.h"
 #include "net/certificates.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 namespace {
 
 const WallTime kNow{std::chrono::seconds(1'800'000'000)};
@@ -120,4 +120,4 @@ TEST(EtcdMembers, VotersAreOdd) {
 }
 
 }  // namespace
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

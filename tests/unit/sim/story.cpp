@@ -15,7 +15,7 @@ namespace {
 
 using model::KeyKind;
 
-constexpr Duration kPatience = 120s;
+constexpr Duration kStoryTimeout = 120s;
 constexpr Duration kNoticed = 100ms;  // whatever has just happened is known by then
 
 void isolate(World& world, int member, bool cut) {
@@ -214,7 +214,7 @@ bool Story::holds(const std::string& what) {
 }
 
 void Story::wait_until(const std::string& what) {
-  const Time limit = world_.events.now() + kPatience;
+  const Time limit = world_.events.now() + kStoryTimeout;
   world_.run_until(world_.events.now() + kNoticed);
   while (!holds(what)) {
     if (world_.events.now() >= limit) throw std::runtime_error("it never came: " + what);
@@ -258,8 +258,8 @@ std::string Story::run(std::string_view script) {
 
 namespace {
 
-// What happened, in order, and what each member decided, in order. Decisions of two members at the same moment may
-// change places whenever the world draws one random number more.
+// The events in order, and each member's decisions in order. Simultaneous decisions of two members may be reordered
+// whenever the simulation draws an additional random number.
 std::map<std::string, std::string> by_teller(const std::string& story) {
   std::map<std::string, std::string> out;
   std::istringstream lines(story);

@@ -6,7 +6,7 @@
 #include "os/files.h"
 #include "os/ports.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -51,14 +51,14 @@ Task<Result<void>> fetch_monitoring(dcs::Store& store, NodeFile node, BootTime d
 }
 
 bool monitoring_enabled(const NodeFile& node) {
-  return os::exists(node.in_folder("monitoring-enabled"));
+  return os::exists(node.in_directory("monitoring-enabled"));
 }
 
 Result<void> store_monitoring(const NodeFile& node, bool enabled) {
-  const std::string marker = node.in_folder("monitoring-enabled");
+  const std::string marker = node.in_directory("monitoring-enabled");
   if (!enabled) return os::remove_tree(marker);
-  return install_monitoring_file(node.in_folder("alert-rules.yml"), local::kRulesYaml)
-      .and_then([&] { return install_monitoring_file(node.in_folder("exporter-queries.yml"), local::kQueriesYaml); })
+  return install_monitoring_file(node.in_directory("alert-rules.yml"), kRulesYaml)
+      .and_then([&] { return install_monitoring_file(node.in_directory("exporter-queries.yml"), kQueriesYaml); })
       .and_then([&] { return install_monitoring_file(marker, ""); });
 }
 
@@ -82,4 +82,4 @@ std::string keep_pooler_metrics(const NodeFile& node, std::string ini) {
   return add_pooler_metrics(std::move(ini));
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy
