@@ -22,6 +22,8 @@ Situation situation_of_owner(const Parts& parts, const Step& step) {
     return Situation::hands_over;
   if (tenure.crashed() || exited) return Situation::crashed;
   if (step.of_remote_primary()) return Situation::demotes_cluster;
+  // A restart that was requested of a voter must not make it write on its old timeline after it has taken the lock
+  // (R1).
   if (tenure.has_led() && step.stopped() && restarts) return Situation::restarts;
   if (step.is_primary()) return Situation::leads;
   if (step.serves_unobserved()) return Situation::refuses_agent;

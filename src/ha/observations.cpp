@@ -5,7 +5,7 @@ namespace pgdba::ha {
 
 namespace {
 
-// Nothing that was in progress in an earlier tenure counts.
+// Each part forgets what is valid for one tenure of the lock.
 void begin_tenure(Parts& parts, const Step& step, const Acquisition::Acquired& acquired) {
   parts.lock.begin_tenure(step, acquired.leader_mod, acquired.term, acquired.etcd_term);
   parts.acquisition.forget_unanswered();

@@ -1,5 +1,5 @@
-// The parts of the core and their connections. Each part refers only to parts that are declared before it, and none
-// knows this structure. core.cpp, observations.cpp and duties.cpp call them.
+// The parts of the core and their connections. Each part holds references only to parts that are declared before it,
+// and none knows this structure. core.cpp, observations.cpp and duties.cpp call them.
 #pragma once
 
 #include "ha/bootstrap/adoption.h"

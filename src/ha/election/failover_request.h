@@ -26,7 +26,7 @@ class FailoverRequest {
 
   // Without a leader: returns true if this member leaves the lock to the requested one.
   bool defers_to_candidate(Step& step) const;
-  // Without a leader: refuses a request whose candidate has not taken the lock in time.
+  // On a member without the lock: refuses a request whose candidate has not taken the lock in time.
   void expire(Step& step) const;
   void note_attempt(const Step& step);
   // On the leader: returns true if there is a request to carry out now.

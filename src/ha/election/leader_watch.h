@@ -2,7 +2,8 @@
 // lock/grantor.h enforces Q1, Q2 and Q5.
 //
 // Invariant (W12): a suspicion needs evidence. That is two probes, at least suspect_gap apart, that were refused or
-// found the address unreachable, or else the expiry of the replica lease. A probe that times out is no evidence.
+// found the address unreachable, the expiry of the replica lease, or a broken link (lock/leader_link.h). A probe that
+// times out is no evidence.
 //
 // Invariant (Q3): a member that has voted against a term grants it no lease.
 #pragma once

@@ -32,6 +32,7 @@ class EtcdTracker {
   // The leader of the current term has published a switchover that has neither ended nor expired.
   [[nodiscard]] bool switchover_open(const Step& step) const;
   // Whether voters must still give the primary time to reacquire a key that vanished before its lease expired (L7).
+  // Safety does not depend on this wait.
   bool awaits_reacquisition(Step& step) const;
   // Stores the nonce of a timeline that arrived by streaming. Returns true if it is being written.
   bool mark_streamed_timeline(Step& step) const;

@@ -32,6 +32,7 @@ class LeaderLock : public Lease {
   void move_to_new_ttl(Step& step);
   void release(Step& step, const std::string& why) const;
   // Deletes a key that is on this member's lease although it does not own the lock. Returns true if there is one.
+  // The server must not be able to write.
   bool release_unusable(Step& step) const;
 
   // When this member acquired the lock, or inherited it from a previous agent.

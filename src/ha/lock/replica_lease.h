@@ -11,7 +11,6 @@
 #include <optional>
 
 #include "ha/lock/support.h"
-#include "ha/primary/primary.h"
 #include "ha/step/step.h"
 
 namespace pgdba::ha {

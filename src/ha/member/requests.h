@@ -7,7 +7,6 @@
 #include <string>
 #include <utility>
 
-#include "ha/member/shutdown.h"
 #include "ha/step/step.h"
 
 namespace pgdba::ha {

@@ -1,6 +1,7 @@
 // The shutdown of the agent. A leader hands over the lock first, and a standby leaves the sync set.
 //
-// Invariant (G1): the lock of a former primary is released only after all its processes have exited.
+// Invariant (G1): the lock of a former primary is released only after all its processes have exited, or it has written
+// its shutdown record.
 //
 // Invariant: a shutdown ends within the limits of shutdown_deadline.h. In a pause, it leaves PostgreSQL running.
 #pragma once

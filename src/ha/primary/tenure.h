@@ -1,6 +1,6 @@
 // What has happened to the local primary since this member acquired the lock.
 //
-// Invariant: an acquisition begins a new tenure, in which nothing that an earlier one has begun counts.
+// Invariant: an acquisition begins a new tenure, in which no stop, crash or promotion of an earlier one counts.
 #pragma once
 
 #include "ha/step/step.h"

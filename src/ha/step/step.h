@@ -1,6 +1,6 @@
 // The input and the output of one step, as every part of the core receives them. It gives no access to another part.
 //
-// A function that takes `const Step&` only evaluates conditions. One that takes `Step&` can also request actions.
+// Only a function that takes `Step&` can request actions.
 #pragma once
 
 #include <fmt/format.h>
@@ -60,8 +60,6 @@ class Step {
   [[nodiscard]] bool wal_may_be_incomplete() const;
   // A primary of this term that accepts clients but refuses the agent.
   [[nodiscard]] bool serves_unobserved() const;
-  // The data has a different system identifier than the cluster, or comes from another bootstrap.
-  [[nodiscard]] bool of_another_cluster() const;
 
   // The cluster. Everything here requires has_keys().
   [[nodiscard]] bool has_keys() const { return keys_ != nullptr; }
@@ -72,6 +70,8 @@ class Step {
   }
   [[nodiscard]] const model::DynamicConfig& last_config() const { return background_.config; }
   [[nodiscard]] bool no_cluster() const { return !keys().initialize || keys().initialize->value.empty(); }
+  // The data has a different system identifier than the cluster, or comes from another bootstrap.
+  [[nodiscard]] bool of_another_cluster() const;
   [[nodiscard]] bool paused() const { return config().pause && !pause_suspended() && !site_superseded(); }
   [[nodiscard]] bool pause_suspended() const { return background_.pause_suspended; }
   [[nodiscard]] std::string leader_name() const { return keys().leader ? keys().leader->value : ""; }
@@ -100,6 +100,7 @@ class Step {
     return sync_active() && sync().standbys.contains(name);
   }
   [[nodiscard]] bool has_voters() const { return sync_wanted() && sync_active() && !sync().standbys.empty(); }
+  // Also with the nosync tag: a former leader is listed by name, and has the acknowledged writes.
   [[nodiscard]] bool is_voter() const { return in_sync_set(self.name) && present() && !pg().novote; }
   [[nodiscard]] int sync_node_count() const;
 

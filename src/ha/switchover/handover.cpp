@@ -44,7 +44,8 @@ void accept_offer(Step& step, const Eligibility& eligibility, Acquisition& acqui
   txn.puts.push_back(put(KeyKind::switchover, done));
   if (step.failover_requested()) txn.puts.push_back(put(KeyKind::failover, model::FailoverRequest{}));
   Claim claim{offer.handover ? "handover" : "switchover",
-              fmt::format("{} stopped at {}, which is flushed here", offer.from, format_lsn(*offer.shutdown_lsn)),
+              fmt::format("{} stopped at {}, which is flushed here", offer.from,
+                          format_lsn(offer.shutdown_lsn.value_or(Lsn{}))),
               acquisition.next_timeline(step)};
   if (step.sync_active()) claim.sync = sync_after(step, offer.from);
   acquisition.acquire(step, std::move(txn), claim);

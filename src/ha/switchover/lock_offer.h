@@ -33,7 +33,7 @@ class LockOffer {
   void begin_tenure() { unanswered_ = made_after_crash_ = false; }
   // The primary is being stopped as planned, and the offer is still to be made.
   void prepare() { planned_at_ = {}; }
-  // When the planned stop was complete; 0 before that.
+  // When the last planned stop was complete; 0 after prepare().
   [[nodiscard]] BootTime planned_at() const { return planned_at_; }
   void note_planned_stop(BootTime now) { planned_at_ = now; }
   // There is one offer for each crash.
