@@ -1,7 +1,8 @@
 // Carries out console commands (PAUSE, RESUME, KILL, RECONNECT, DISABLE), reloads and shutdown. An empty database name
-// stands for all databases.
+// stands for all databases, except in set_disabled().
 //
-// Invariant: a paused database assigns no server. PAUSE and RECONNECT close an assigned server only after its release.
+// Invariant: a paused database assigns no server. PAUSE and RECONNECT close an assigned server only after its release,
+// except for replication connections and with server_fast_close.
 #pragma once
 
 #include "pool/component.h"

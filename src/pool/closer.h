@@ -1,6 +1,7 @@
 // Closes clients and servers, and removes them from every queue and counter.
 //
-// Invariants: a server with outstanding responses is closed together with its client. A client is never told that its
+// Invariants: a server with outstanding responses is closed together with its client, unless it becomes an orphan
+// or only runs a session query. A client is never told that its
 // transaction was rolled back if it may have committed, and receives no error in the middle of a message.
 #pragma once
 

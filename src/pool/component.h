@@ -1,7 +1,7 @@
 // The base of the components that Core consists of.
 //
 // Invariant: a component reaches only its own members, the clients, servers and pools that it is given, the
-// Environment, and the public functions of the components in its declaration. It cannot reach Core.
+// Environment, static functions, and the public functions of the components in its declaration. It cannot reach Core.
 #pragma once
 
 #include "pool/directory.h"

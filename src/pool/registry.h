@@ -1,4 +1,4 @@
-// Owns the pools and connections of one worker.
+// Owns the pools and connections of one worker, except for the servers in recovery/orphans.h.
 //
 // Invariant: a closed connection stays allocated until free_dead() at the end of the round, so a caller further up the
 // stack can still test Conn::dead.

@@ -2,7 +2,8 @@
 //
 // Invariants: a server is assigned to one client at a time, and never if its term is older than the newest known. It
 // becomes idle only outside of a transaction, with no response or cancel request outstanding. After a pool that follows
-// a cluster has lost a server, each of its other servers answers the check query before it is assigned again.
+// a cluster has lost a server, each of its other servers answers server_check_query, if it is set, before it is
+// assigned again.
 #pragma once
 
 #include "pool/component.h"

@@ -1,7 +1,7 @@
 // Opens server connections within the limits of a pool, and evicts idle ones to make room.
 //
 // Invariants: the ledger counts a server before it connects. While a pool has no working server, or its last attempt
-// has failed, only one connection at a time is opened for waiting clients.
+// has failed, only one connection at a time is opened for waiting clients, apart from the reserve pool.
 #pragma once
 
 #include "pool/component.h"
