@@ -1,0 +1,133 @@
+#include <gtest/gtest.h>
+
+#include "base/lsn.h"
+#include "base/time.h"
+#include "ha/action.h"
+#include "ha/etcd/etcd_tracker.h"
+#include "ha/lock/leader_lock.h"
+#include "ha/member/local_server.h"
+#include "ha/member/requests.h"
+#include "ha/replica/data_replacement.h"
+#include "ha/replica/divergence.h"
+#include "ha/replica/leader_history.h"
+#include "ha/replica/missing_wal.h"
+#include "ha/replica/rejoin.h"
+#include "ha/replica/wal_source.h"
+#include "ha/standby_cluster/remote_primary.h"
+#include "ha/view.h"
+#include "ha/waits.h"
+#include "unit/ha/parts/scene.h"
+
+namespace pgdba::ha::parts_test {
+namespace {
+
+struct ComparedReplica : Scene {
+  ComparedReplica() : Scene("b") {}
+
+  EtcdTracker etcd{};
+  LocalServer server{};
+  Requests requests{};
+  LeaderHistory history{etcd, server};
+  DataReplacement replacement{requests};
+  RemotePrimary remote{replacement};
+};
+
+// Whether a rewind begins after `change` was applied to a scene that meets every condition.
+bool rejoin_touches_data(void (*change)(Scene&)) {
+  ComparedReplica it;
+  const LeaderLock lock(it.rules);
+  const MissingWal missing_wal(it.history);
+  Rejoin rejoin(it.etcd, lock, it.requests, it.history, missing_wal, it.replacement, it.remote);
+  it.stop_server();
+  it.keys.sync->value = {"a", 0, {"c"}};
+  it.view.upstream = it.history_of("a");
+  Peer& agent = it.probed("a");
+  agent.is_primary = agent.running = true;
+  change(it);
+  rejoin.replace(it.step(), "diverged", false);
+  return it.emitted<MarkNovote>().has_value();
+}
+
+TEST(RejoinPart, ReplacesDataOnlyIfEveryConditionHolds) {
+  EXPECT_TRUE(rejoin_touches_data([](Scene&) {}));
+  EXPECT_FALSE(rejoin_touches_data([](Scene& it) { it.keys.sync->value.standbys.insert("b"); }));  // W9
+  EXPECT_FALSE(rejoin_touches_data([](Scene& it) { it.member("a").ready_term = 0; }));             // R2
+  EXPECT_FALSE(rejoin_touches_data([](Scene& it) { it.view.upstream->asked_at -= 3s; }));
+  EXPECT_FALSE(rejoin_touches_data([](Scene& it) { it.view.upstream->system_id = 8; }));
+  EXPECT_FALSE(rejoin_touches_data([](Scene& it) { it.view.peers.clear(); }));
+}
+
+TEST(DivergencePart, FindsNothingOnlyForAnAncestorOfTheLeader) {
+  ComparedReplica it;
+  Divergence divergence(it.etcd, it.history, it.replacement, it.remote);
+  it.keys.term->value = {2, "a", "b", "failover", 2};
+  it.etcd.observe(it.step());
+  EXPECT_EQ(divergence.find(it.step()).remedy, Divergence::Remedy::unknown);
+
+  it.view.upstream = it.history_of("a");
+  it.view.upstream->timeline = 2;
+  it.view.upstream->ends[1] = Lsn{1000};
+  EXPECT_EQ(divergence.find(it.step()).remedy, Divergence::Remedy::none);
+  it.view.upstream->ends[1] = Lsn{999};
+  EXPECT_EQ(divergence.find(it.step()).remedy, Divergence::Remedy::rewind);
+
+  // Positions on another timeline with the same number prove nothing (R1).
+  it.view.upstream->ends[1] = Lsn{1000};
+  it.pg.timeline_nonces[1] = "other";
+  EXPECT_EQ(divergence.find(it.step()).remedy, Divergence::Remedy::clone);
+}
+
+TEST(DataReplacementPart, StopsTheServerAndMarksTheDataBeforeARewind) {
+  Scene it("b");
+  Requests requests;
+  DataReplacement replacement(requests);
+  const auto rewinds = [&] {
+    replacement.replace(it.step(), "diverged", false, "a", it.member("a").conn_url);
+    return it.emitted<Rewind>().has_value();
+  };
+  EXPECT_FALSE(rewinds());
+  it.finish<StopPg>();
+  it.stop_server();
+  EXPECT_FALSE(rewinds());
+  it.finish<MarkNovote>();
+  it.pg.novote = true;
+  EXPECT_TRUE(rewinds());
+}
+
+TEST(DataReplacementPart, ClonesAVoterNeitherFromTheLeaderNorFromABackup) {
+  for (const bool is_voter : {true, false}) {
+    for (const bool has_leader : {true, false}) {
+      Scene it(is_voter ? "b" : "d");
+      Requests requests;
+      DataReplacement replacement(requests);
+      it.self.has_no_leader_method = true;
+      it.pg = {};
+      if (!has_leader) it.keys.leader.reset();
+      has_leader ? replacement.clone_leader(it.step(), "empty") : replacement.clone_without_leader(it.step(), false);
+      EXPECT_EQ(it.emitted<Clone>().has_value(), !is_voter) << "has_leader: " << has_leader;
+    }
+  }
+}
+
+TEST(WalSourcePart, UsesARelayOnlyOutsideTheSyncSetAndWhileItDelivers) {
+  Scene it("b");
+  const EtcdTracker etcd;
+  WalSource source(etcd);
+  it.self.tags.other["replicatefrom"] = R"("c")";
+  it.member("c").replication_state = "streaming";
+  it.member("a").xlog_location = Lsn{2000};
+  const auto relay_after = [&](Duration elapsed) {
+    source.choose(it.step(elapsed));
+    return source.relay();
+  };
+  EXPECT_EQ(relay_after(20ms), "");
+
+  it.keys.sync->value = {"a", 0, {"c"}};
+  it.pg.answers->streaming_from = "c";
+  EXPECT_EQ(relay_after(20ms), "c");
+  EXPECT_EQ(relay_after(waits::kRelayDelivers - 1ms), "c");
+  EXPECT_EQ(relay_after(1ms), "");
+}
+
+}  // namespace
+}  // namespace pgdba::ha::parts_test
