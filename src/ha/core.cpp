@@ -114,6 +114,7 @@ void Core::Impl::observe_pause(Step& step) {
 void Core::Impl::extend_lock(Step& step) {
   const bool leaving = requests.shutdown() || tenure.stop_is_planned() || health.disk_hangs(step);
   replica_lease.renew(step, {server.may_write(), tenure.crashed(), leaving, sync.uncertain()});
+  // Second, because it needs the consent of the voters that the replica lease has just noted (F4).
   failsafe.renew(step, {server.may_write(), health.disk_hangs(step), etcd.reset_at().has_value()});
 }
 

@@ -1,7 +1,7 @@
 // Carries out the plans of slots.h, and publishes the leader's `status` key with the slots' positions.
 //
-// Invariant: a missing slot is created at once, because a standby waits for it. Slots are advanced and dropped at most
-// once a second, and not before a new leader has served its first clients.
+// Invariant: a missing slot is created at once, because a standby waits for it. Otherwise, slots are advanced and
+// dropped at most once a second, and not before a new leader has served its first clients.
 #pragma once
 
 #include <string>

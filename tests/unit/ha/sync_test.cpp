@@ -38,7 +38,7 @@ TEST(SyncInvariant, table) {
 }
 
 // A primary whose settings, standbys and etcd key a test drives by hand or at random.
-struct Primary {
+struct ModelPrimary {
   Rules rules;
   SyncDuty duty{rules};
   SyncInput in;
@@ -46,7 +46,7 @@ struct Primary {
   uint64_t lsn = 1000;
   bool confirmed_in_step = false;
 
-  Primary() {
+  ModelPrimary() {
     in.mode = model::SyncMode::quorum;
     in.self = "a";
     in.sync = SyncState{"a", 0, {}};
@@ -86,7 +86,7 @@ struct Primary {
 };
 
 TEST(SyncDuty, from_leader_only_to_two_voters_goes_through_placeholder_probe_and_confirmation) {
-  Primary p;
+  ModelPrimary p;
   p.in.active = {"b", "c"};
   p.flushed = {{"b", Lsn{1}}, {"c", Lsn{1}}};
   EXPECT_EQ(p.step().names, kPlaceholder);
@@ -103,7 +103,7 @@ TEST(SyncDuty, from_leader_only_to_two_voters_goes_through_placeholder_probe_and
 // Patroni's tools look for its spelling, which differs by mode (see the text of both in files_test.cpp).
 TEST(SyncDuty, strict_mode_without_a_standby_waits_for_the_placeholder_of_its_mode) {
   for (const auto& [mode, kind] : {std::pair(model::SyncMode::quorum, SyncNames::Kind::any), std::pair(model::SyncMode::priority, SyncNames::Kind::first)}) {
-    Primary p;
+    ModelPrimary p;
     p.in.mode = mode;
     p.in.strict = true;
     EXPECT_EQ(p.step().names, (SyncNames{kind, 1, {std::string(model::kSyncPlaceholder)}}));
@@ -116,7 +116,7 @@ TEST(SyncDuty, strict_mode_without_a_standby_waits_for_the_placeholder_of_its_mo
 
 // Y2: "see it effective" is not enough; a walsender with the old list may still release a commit.
 TEST(SyncDuty, a_walsender_that_has_not_read_the_new_list_keeps_it_unconfirmed) {
-  Primary p;
+  ModelPrimary p;
   p.in.active = {"b", "c"};
   p.flushed = {{"b", Lsn{5000}}, {"c", Lsn{5000}}};
   for (int i = 0; i < 10; ++i) p.step();
@@ -135,7 +135,7 @@ TEST(SyncDuty, a_walsender_that_has_not_read_the_new_list_keeps_it_unconfirmed) 
 }
 
 TEST(SyncDuty, adding_goes_to_etcd_first) {
-  Primary p;
+  ModelPrimary p;
   p.in.active = {"b"};
   p.flushed = {{"b", Lsn{5000}}, {"c", Lsn{5000}}};
   for (int i = 0; i < 10; ++i) p.step();
@@ -146,7 +146,7 @@ TEST(SyncDuty, adding_goes_to_etcd_first) {
 }
 
 TEST(SyncDuty, the_last_standby_gone_means_leader_only_in_etcd_before_the_first_lone_commit) {
-  Primary p;
+  ModelPrimary p;
   p.in.active = {"b"};
   p.flushed = {{"b", Lsn{5000}}};
   for (int i = 0; i < 10; ++i) p.step();
@@ -160,7 +160,7 @@ TEST(SyncDuty, the_last_standby_gone_means_leader_only_in_etcd_before_the_first_
 }
 
 TEST(SyncDuty, strict_mode_never_commits_alone) {
-  Primary p;
+  ModelPrimary p;
   p.in.strict = true;
   p.in.active = {"b"};
   p.flushed = {{"b", Lsn{5000}}};
@@ -175,7 +175,7 @@ TEST(SyncDuty, strict_mode_never_commits_alone) {
 // The placeholder stayed in priority mode, and in quorum mode if the promotion took longer than ttl.
 TEST(SyncDuty, strict_mode_names_absent_voters_until_their_data_is_replaced) {
   for (const model::SyncMode mode : {model::SyncMode::quorum, model::SyncMode::priority}) {
-    Primary p;
+    ModelPrimary p;
     p.in.mode = mode;
     p.in.strict = true;
     p.in.sync = voters(0, {"b"});
@@ -197,7 +197,7 @@ TEST(SyncDuty, strict_mode_names_absent_voters_until_their_data_is_replaced) {
 // Y4: a restarted agent does not know which SSN still runs out there; until X is flushed it may only raise the quorum
 // along with each voter it adds.
 TEST(SyncDuty, after_a_restart_nothing_is_lowered_before_confirmation) {
-  Primary p;
+  ModelPrimary p;
   p.in.active = {"b", "c"};
   p.in.node_count = 1;
   p.flushed = {{"b", Lsn{5000}}, {"c", Lsn{5000}}};
@@ -219,7 +219,7 @@ TEST(SyncDuty, after_a_restart_nothing_is_lowered_before_confirmation) {
 // Lists of an earlier tenure, interrupted before they were confirmed, were held against every change of a sync
 // set of which all members wanted to be dropped. Their walsenders are gone; `sync` allowed what they let through.
 TEST(SyncDuty, a_new_tenure_is_not_held_by_the_lists_of_an_earlier_one) {
-  Primary p;
+  ModelPrimary p;
   p.in.sync = voters(0, {"d", "f", "g"});
   p.in.loaded = any(1, {"b", "c"});
   p.duty.names_changing(any(2, {"b", "c"}), any(1, {"b", "c"}));
@@ -236,7 +236,7 @@ TEST(SyncDuty, a_new_tenure_is_not_held_by_the_lists_of_an_earlier_one) {
 }
 
 TEST(SyncDuty, a_list_and_its_count_do_not_shrink_together_while_one_voter_may_elect) {
-  Primary p;
+  ModelPrimary p;
   p.in.active = {"c", "d", "e"};
   p.in.node_count = 3;
   p.flushed = {{"c", Lsn{5000}}, {"d", Lsn{5000}}, {"e", Lsn{5000}}};
@@ -259,7 +259,7 @@ TEST(SyncDuty, a_list_and_its_count_do_not_shrink_together_while_one_voter_may_e
 TEST(SyncDuty, random_walk_keeps_the_invariant_and_arrives) {
   for (uint64_t seed = 1; seed <= 300; ++seed) {
     Random random(seed);
-    Primary p;
+    ModelPrimary p;
     p.in.strict = random.chance(0.3);
     const std::vector<std::string> names = {"b", "c", "d", "e"};
     std::vector<SyncNames> may_have_let_through;
