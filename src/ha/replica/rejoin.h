@@ -1,4 +1,5 @@
-// Decides when a replica's data may be rewound or replaced.
+// Decides when a replica's data may be rewound or replaced. A copy from a remote primary has its own conditions,
+// in standby_cluster/remote_primary.h.
 //
 // Invariant: that happens only when this member is out of the sync set (W9), n other members have the leader's
 // promotion LSN (R2), and both the leader's server and its agent have just responded.
