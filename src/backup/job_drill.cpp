@@ -128,8 +128,8 @@ Result<bool> look_inside(Job& job, const std::string& data) {
                        job.login("superuser").user);
   if (const auto live = job.ask(job.socket(), "SHOW shared_preload_libraries", 5s))
     server.also_preload(std::string(live->text(0, 0).value_or("")));
-  if (auto started = server.start(kLongWork); !started) {
-    if (!server.was_launched() || contains_any(started.error().text, {kNoSpace}))
+  if (auto started = with_tablespaces_protected(data, {}, [&] { return server.start(kLongWork); }); !started) {
+    if (!server.was_launched() || contains_any(started.error().text, {kNoSpace, "a tablespace was created"}))
       return fail(Errc::denied, "could not run the test on this member: " + started.error().text);
     return drill_failed("the restored server did not start", started.error());
   }

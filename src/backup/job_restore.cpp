@@ -72,7 +72,7 @@ Answer stage_job(Job& job) {
                      job.layout.in_run("r"),
                      {job.login("superuser"), job.login("replication"), job.login("rewind")},
                      keep_service_roles(job) + read_password_statements(job, {}).value_or(kRevertedPasswordsQuery),
-                     {},
+                     {job.layout.data_dir},
                      job.layout.postgresql_conf()};
   const auto restored = restore_server(job.runner, *repository, order, home, say);
   if (!restored) return tl::unexpected(restored.error());

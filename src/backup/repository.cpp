@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <random>
 
+#include "backup/tablespace_guard.h"
 #include "os/files.h"
 
 namespace pgdba::backup {
@@ -191,10 +192,10 @@ Result<void> create_stanza(Runner& runner, const Repository& repository, const s
 }
 
 ScratchDirectory::ScratchDirectory(std::string directory) : path(std::move(directory)) {
-  (void)os::remove_tree(path);
+  remove_restored_tree(path);
 }
 ScratchDirectory::~ScratchDirectory() {
-  (void)os::remove_tree(path);
+  remove_restored_tree(path);
 }
 
 }  // namespace pgdba::backup

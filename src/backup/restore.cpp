@@ -60,6 +60,19 @@ Result<void> set_passwords(PrivateServer& server, const std::vector<pg::Login>& 
   return {};
 }
 
+// Replay of DROP TABLESPACE leaves the link in a write-protected pg_tblspc, and pgBackRest cannot back up such a
+// server.
+Result<void> remove_dropped_tablespaces(PrivateServer& server, const std::string& data_dir) {
+  const auto dropped = server.ask(
+      "SELECT name FROM pg_ls_dir('pg_tblspc') AS name WHERE name NOT IN (SELECT oid::text FROM pg_tablespace)");
+  if (!dropped) return tl::unexpected(dropped.error());
+  for (size_t row = 0; row < dropped->size(); ++row) {
+    const std::string link = fmt::format("{}/pg_tblspc/{}", data_dir, dropped->text(row, "name").value_or("?"));
+    if (auto removed = os::remove_tree(link); !removed) return removed;  // it follows no link
+  }
+  return {};
+}
+
 wire::JsonValue settings_in(const std::string& data_dir) {
   wire::JsonValue out = wire::JsonValue::object();
   auto text = os::read_file(data_dir + "/patroni.dynamic.json");
@@ -171,8 +184,10 @@ Result<void> restore_files(Runner& runner, const Repository& repository, const R
   auto done = pgbackrest(runner, repository, restore_arguments(order), kRestoreLimits, progress);
   // pgBackRest creates each directory with its recorded mode, and then fails to fill one that is write-protected, as
   // pg_tblspc is in a cluster of `up`. It gives that mode to the directories of the tablespaces as well.
+  bool was_protected = false;
   while (!done && done.error().text.find("Permission denied") != std::string::npos &&
          allow_writes_below({order.data_dir, tablespace_directory(order)})) {
+    was_protected = true;
     // --delta accepts the existing directories only beside this file, which it then replaces.
     if (auto written = os::write_atomic(order.data_dir + "/PG_VERSION", ""); !written) return written;
     std::vector<std::string> arguments = restore_arguments(order);
@@ -182,7 +197,7 @@ Result<void> restore_files(Runner& runner, const Repository& repository, const R
     done = pgbackrest(preserving, repository, arguments, kRestoreLimits, progress);
   }
   if (!done) return tl::unexpected(done.error());
-  return {};
+  return was_protected ? protect_tablespaces(order.data_dir) : Result<void>();
 }
 
 Result<Restored> restore_server(Runner& runner, const Repository& repository, const RestoreOrder& order,
@@ -207,7 +222,8 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
   const auto disabled = server.ask("UPDATE pg_subscription SET subenabled = false WHERE subenabled RETURNING subname");
   if (!disabled) return tl::unexpected(disabled.error());
   if (!disabled->empty()) say("restored subscriptions are disabled until ALTER SUBSCRIPTION … ENABLE");
-  auto done = set_passwords(server, home.roles);
+  auto done = remove_dropped_tablespaces(server, order.data_dir);
+  if (done) done = set_passwords(server, home.roles);
   if (done && !home.more_sql.empty()) {
     done = server.ask(home.more_sql).map([&](const net::Rows& rows) {
       for (size_t row = 0; row < rows.size(); ++row) out.warnings.emplace_back(rows.text(row, size_t{0}).value_or(""));

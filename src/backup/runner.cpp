@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <csignal>
 #include <memory>
 
@@ -104,11 +105,11 @@ Result<net::Rows> Runner::ask(net::PgTarget server, std::string sql, Duration ti
 std::string problem_in(std::string_view output) {
   std::string out;
   for (const std::string& line : split(output, '\n')) {
-    const size_t error = line.find("ERROR: ");
+    const size_t error = std::min(line.find("ERROR: "), line.find("ASSERT: "));
     const size_t hint = line.find("HINT: ");
     std::string_view text;
     if (error != std::string::npos) {
-      text = std::string_view(line).substr(error + 7);
+      text = std::string_view(line).substr(line.find(' ', error) + 1);
       if (const size_t end = text.find("]: "); text.starts_with('[') && end != std::string_view::npos)
         text.remove_prefix(end + 3);
     } else if (hint != std::string::npos && !out.empty()) {

@@ -22,21 +22,28 @@ std::vector<std::string> later_tablespaces(const std::string& restored, const st
   return {locations.begin(), locations.end()};
 }
 
-Result<void> with_tablespaces_protected(const std::string& restored, const std::vector<std::string>& neighbors,
-                                        const std::function<Result<void>()>& recover) {
+Result<void> protect_tablespaces(const std::string& restored) {
   namespace fs = std::filesystem;
-  const std::vector<std::string> locations = later_tablespaces(restored, neighbors);
-  if (locations.empty()) return recover();
   const std::string links = restored + "/pg_tblspc";
   std::error_code error;
   fs::permissions(links, fs::perms::owner_write, fs::perm_options::remove, error);
   if (error) return fail(Errc::denied, fmt::format("could not change the mode of {}: {}", links, error.message()));
+  return {};
+}
+
+Result<void> with_tablespaces_protected(const std::string& restored, const std::vector<std::string>& neighbors,
+                                        const std::function<Result<void>()>& recover) {
+  namespace fs = std::filesystem;
+  const std::vector<std::string> locations = later_tablespaces(restored, neighbors);
+  if (auto done = locations.empty() ? Result<void>() : protect_tablespaces(restored); !done) return done;
   Result<void> recovered = recover();
-  fs::permissions(links, fs::perms::owner_write, fs::perm_options::add, error);
+  std::error_code ignored;
+  fs::permissions(restored + "/pg_tblspc", fs::perms::owner_write, fs::perm_options::add, ignored);
   if (recovered || recovered.error().text.find("could not create symbolic link") == std::string::npos) return recovered;
+  const std::string later = "a tablespace was created after the backup, and recovery would overwrite ";
+  if (locations.empty()) return fail(Errc::denied, later + "the files at its original location; use a later backup");
   return fail(Errc::denied,
-              fmt::format("a tablespace was created after the backup, and recovery would overwrite the "
-                          "original cluster's files in {}; use a later backup, or restore on another host",
+              fmt::format("{}the original cluster's files in {}; use a later backup, or restore on another host", later,
                           join(locations, ", ")));
 }
 
@@ -59,6 +66,12 @@ bool allow_writes_below(const std::vector<std::string>& directories) {
     }
   }
   return changed;
+}
+
+void remove_restored_tree(const std::string& path) {
+  if (os::remove_tree(path)) return;
+  allow_writes_below({path});
+  (void)os::remove_tree(path);
 }
 
 }  // namespace pgdba::backup

@@ -15,12 +15,18 @@ namespace pgdba::backup {
 // The locations of the tablespaces that one of the data directories `neighbors` has and `restored` lacks.
 std::vector<std::string> later_tablespaces(const std::string& restored, const std::vector<std::string>& neighbors);
 
-// Calls `recover`. If there are later tablespaces, replay of CREATE TABLESPACE fails before it changes any data file.
+// Makes pg_tblspc write-protected. Replay of CREATE TABLESPACE then fails before it changes any data file.
+Result<void> protect_tablespaces(const std::string& restored);
+
+// Calls `recover`, under that protection if there are later tablespaces or the backup had it. Removes it afterwards.
 Result<void> with_tablespaces_protected(const std::string& restored, const std::vector<std::string>& neighbors,
                                         const std::function<Result<void>()>& recover);
 
 // Gives the owner write permission on these directories and all below them. Follows no link. False: no mode was
 // changed.
 bool allow_writes_below(const std::vector<std::string>& directories);
+
+// Also removes write-protected directories. Ignores errors.
+void remove_restored_tree(const std::string& path);
 
 }  // namespace pgdba::backup

@@ -6,10 +6,12 @@
 
 #include <ranges>
 
+#include "backup/tablespace_guard.h"
 #include "base/text.h"
 #include "deploy/common/programs.h"
 #include "deploy/process/process_deployment.h"
 #include "deploy/process/up_plan.h"
+#include "deploy/server/node_file.h"
 #include "pg/server/programs.h"
 
 namespace pgdba::deploy {
@@ -24,7 +26,19 @@ void remove_leftover(const std::string& root, const std::string& work) {
   auto lock = os::FileLock::take(root + "/lock", 1s);
   if (!lock) return;
   for (const std::string& name : os::list_folder(root)) {
-    if (name != "lock") (void)os::remove_tree(root + "/" + name);
+    if (name != "lock") backup::remove_restored_tree(root + "/" + name);
+  }
+}
+
+// With --repo, the original cluster is not identified, and can be any of them.
+void add_local_data_directories(const Context& context, std::vector<std::string>& found) {
+  for (const Registered& entry : context.registry.read().value_or(std::vector<Registered>())) {
+    if (!entry.managed) continue;
+    for (const std::string& member : os::list_folder(entry.root))
+      found.push_back(fmt::format("{}/{}/data", entry.root, member));
+  }
+  for (const std::string& name : clusters_here()) {
+    if (const auto node = read_node_file(name)) found.push_back(node->data());
   }
 }
 
@@ -40,6 +54,7 @@ Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   const std::string packaged = packaged_bin_dir(request.postgres);
   if (wanted.pg_bin_dir.empty() && os::exists(packaged + "/postgres")) wanted.pg_bin_dir = packaged;
   if (wanted.pg_bin_dir.empty()) wanted.pg_bin_dir = pg::find_install("", major).value_or(pg::Install()).bin_dir;
+  add_local_data_directories(context, request.neighbors);
   auto root = find_root(context, wanted);
   if (!root) return tl::unexpected(root.error());
   if (auto problem = problem_with_root(*root))
@@ -131,7 +146,8 @@ Outcome<backup::Restored> restore_as_processes(Context& context, RestoreRequest 
       return give_up(Exit::refused, "another command has created a cluster in " + cluster->root);
     restored = make_cluster(context, request, *cluster);
     if (!restored) {
-      for (const std::string& name : os::list_folder(cluster->root)) (void)os::remove_tree(cluster->root + "/" + name);
+      for (const std::string& name : os::list_folder(cluster->root))
+        backup::remove_restored_tree(cluster->root + "/" + name);
       return tl::unexpected(why_no_recovery(restored.error(), request.order.target));
     }
   }

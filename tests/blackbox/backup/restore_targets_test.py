@@ -110,6 +110,40 @@ def test_backup_with_a_write_protected_pg_tblspc(make_cluster):
     assert primary.sql("select (select sum(id) from in_first), (select sum(id) from in_second)") == ("3", "1")
 
 
+@pytest.mark.parametrize("protected", [True, False])
+def test_restore_from_the_repository_spares_a_stopped_original(make_cluster, protected):
+    """The copy replayed a later CREATE TABLESPACE into the original's directory. A replayed DROP TABLESPACE left its link."""
+    cluster, primary = start(make_cluster)
+    links = os.path.join(primary.data, "pg_tblspc")
+
+    def create(name):
+        location = os.path.join(cluster.base, name)
+        os.mkdir(location)
+        shutil.chown(location, os.stat(primary.data).st_uid)
+        primary.sql(f"create tablespace {name} location '{location}'")
+
+    os.chmod(links, 0o700)
+    create("early")
+    os.chmod(links, 0o500 if protected else 0o700)
+    backup(cluster, "--full")
+    os.chmod(links, 0o700)
+    primary.sql("drop tablespace early", 60)
+    primary.sql("select pg_create_restore_point('before')")
+    create("late")
+    primary.sql("create table placed tablespace late as select 1 as id")
+    table = os.path.realpath(os.path.join(primary.data, primary.sql("select pg_relation_filepath('placed')")[0]))
+    segment = primary.sql("select pg_walfile_name(pg_switch_wal())")[0]
+    wait_until("the segment is archived", 60, lambda: primary.sql("select last_archived_wal from pg_stat_archiver")[0] >= segment)
+    cluster.down()
+    written = os.stat(table).st_mtime_ns
+
+    with pytest.raises(AssertionError, match="recovery would overwrite"), Restored(cluster, "--repo", repository(cluster), "--to", "latest"):
+        pass
+    assert os.stat(table).st_mtime_ns == written
+    with Restored(cluster, "--repo", repository(cluster), "--to", "before") as restored:
+        assert restored.sql("select count(*) from pg_ls_dir('pg_tblspc')")[0] == "0"
+
+
 def test_target_with_expired_passwords_and_a_closed_database(make_cluster):
     """The restore waited indefinitely for database postgres, and the new passwords had expired."""
     cluster, primary = start(make_cluster, nodes=2)
