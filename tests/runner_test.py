@@ -39,7 +39,7 @@ def test_every_test_file_is_run(all_tests):
     assert {name for name in files - {test.partition("::")[0] for test in all_tests} if f"/{name} " not in cmake} == set()
     assert list(TESTS.rglob("test_*.py")) == [], "pytest collects only files named NAME_test.py"
     built = re.search(r"foreach\(folder (.*)\)", cmake)[1].split()
-    assert {str(path.parent.relative_to(TESTS / "unit")) for path in (TESTS / "unit").rglob("*.cpp")} <= set(built)
+    assert {path.relative_to(TESTS / "unit").parts[0] for path in (TESTS / "unit").rglob("*.cpp")} <= set(built)
 
 
 def test_no_test_replaces_another_of_the_same_name():
