@@ -80,6 +80,7 @@ void Shutdown::stop_leader(Step& step) {
     return;
   }
   if (step.stopped() || (tenure_.has_led() && tenure_.stop_is_planned() && step.pg().wal_end)) {
+    if (!tenure_.stop_is_planned()) offer_.prepare();
     tenure_.set_stop_planned(true);
     return handover_.pass_lock(step);
   }

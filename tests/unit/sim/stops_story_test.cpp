@@ -24,6 +24,15 @@ TEST(StopsStory, a_leaders_agent_that_ends_hands_over_like_a_switchover) {
   )");
 }
 
+// The time of the earlier offer was taken for that of the current one, so the lock was released without an offer.
+TEST(StopsStory, an_earlier_switchover_does_not_prevent_the_offer_of_an_exiting_agent) {
+  Story story;
+  story.run("b: switchover to it asked\nuntil b leads\nuntil settled");
+  story.run("a: switchover to it asked\nuntil a leads\nuntil settled");
+  const std::string decided = story.run("a: postmaster killed\na: agent stopped\nwait 5s");
+  EXPECT_NE(decided.find("may take the lock"), std::string::npos) << decided;
+}
+
 TEST(StopsStory, failover_priority_counts_in_planned_changes) {
   Story story([](Plan& plan) { plan.tags[2].failover_priority = 2; });
   expect_story(story, R"(
