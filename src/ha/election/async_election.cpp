@@ -7,6 +7,7 @@
 #include "ha/election/acquisition.h"
 #include "ha/election/eligibility.h"
 #include "ha/election/failover_request.h"
+#include "ha/election/former_leader.h"
 #include "ha/election/last_primary.h"
 #include "ha/election/leader_watch.h"
 #include "ha/etcd/etcd_tracker.h"
