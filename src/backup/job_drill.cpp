@@ -128,8 +128,14 @@ Result<bool> look_inside(Job& job, const std::string& data) {
                        job.login("superuser").user);
   if (const auto live = job.ask(job.socket(), "SHOW shared_preload_libraries", 5s))
     server.also_preload(std::string(live->text(0, 0).value_or("")));
+  // A tablespace that this cluster has dropped can still be in use by a restored copy.
+  if (auto done = protect_tablespaces(data); !done) return tl::unexpected(done.error());
   if (auto started = with_tablespaces_protected(data, {}, [&] { return server.start(kLongWork); }); !started) {
-    if (!server.was_launched() || contains_any(started.error().text, {kNoSpace, "a tablespace was created"}))
+    if (started.error().text.starts_with("a tablespace was created"))
+      return fail(Errc::denied,
+                  "a tablespace was created after the backup, and the test would overwrite the files at its "
+                  "location; run pgdba backup first");
+    if (!server.was_launched() || started.error().text.find(kNoSpace) != std::string::npos)
       return fail(Errc::denied, "could not run the test on this member: " + started.error().text);
     return drill_failed("the restored server did not start", started.error());
   }

@@ -208,6 +208,9 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
   const os::FileSystem disk(order.data_dir);
   const auto stop = prepare_recovery(runner, repository, order, say);
   if (!stop) return tl::unexpected(stop.error());
+  // A member that is restored in place has no tablespaces, so their locations can only belong to another cluster.
+  if (auto done = home.configuration.empty() ? Result<void>() : protect_tablespaces(order.data_dir); !done)
+    return tl::unexpected(done.error());
   PrivateServer server(runner, home.bin_dir, order.data_dir, home.socket_dir, home.roles.front().user);
   const auto started =
       with_tablespaces_protected(order.data_dir, home.neighbors, [&] { return server.start(kLongWork); });

@@ -5,10 +5,22 @@
 #include <filesystem>
 #include <set>
 
-#include "base/text.h"
 #include "os/files.h"
 
 namespace pgdba::backup {
+
+namespace {
+
+// "pg_tblspc/OID" from PostgreSQL's error, or empty for another error. The private server has lc_messages = C.
+std::string refused_link(std::string_view error) {
+  constexpr std::string_view kRefusal = "could not create symbolic link \"";
+  const size_t at = error.find(kRefusal);
+  if (at == std::string_view::npos) return {};
+  const std::string_view rest = error.substr(at + kRefusal.size());
+  return std::string(rest.substr(0, rest.find('"')));
+}
+
+}  // namespace
 
 std::vector<std::string> later_tablespaces(const std::string& restored, const std::vector<std::string>& neighbors) {
   std::set<std::string> locations;
@@ -34,17 +46,24 @@ Result<void> protect_tablespaces(const std::string& restored) {
 Result<void> with_tablespaces_protected(const std::string& restored, const std::vector<std::string>& neighbors,
                                         const std::function<Result<void>()>& recover) {
   namespace fs = std::filesystem;
-  const std::vector<std::string> locations = later_tablespaces(restored, neighbors);
-  if (auto done = locations.empty() ? Result<void>() : protect_tablespaces(restored); !done) return done;
+  if (!later_tablespaces(restored, neighbors).empty()) {
+    if (auto done = protect_tablespaces(restored); !done) return done;
+  }
   Result<void> recovered = recover();
   std::error_code ignored;
   fs::permissions(restored + "/pg_tblspc", fs::perms::owner_write, fs::perm_options::add, ignored);
-  if (recovered || recovered.error().text.find("could not create symbolic link") == std::string::npos) return recovered;
+  const std::string link = recovered ? "" : refused_link(recovered.error().text);
+  if (link.empty()) return recovered;
   const std::string later = "a tablespace was created after the backup, and recovery would overwrite ";
-  if (locations.empty()) return fail(Errc::denied, later + "the files at its original location; use a later backup");
-  return fail(Errc::denied,
-              fmt::format("{}the original cluster's files in {}; use a later backup, or restore on another host", later,
-                          join(locations, ", ")));
+  for (const std::string& neighbor : neighbors) {
+    std::error_code not_a_link;
+    const fs::path location = fs::read_symlink(fs::path(neighbor) / link, not_a_link);
+    if (not_a_link) continue;
+    return fail(Errc::denied,
+                fmt::format("{}the original cluster's files in {}; use a later backup or an earlier target", later,
+                            location.string()));
+  }
+  return fail(Errc::denied, later + "the files at its original location; use a later backup or an earlier target");
 }
 
 bool allow_writes_below(const std::vector<std::string>& directories) {

@@ -18,7 +18,7 @@ std::vector<std::string> later_tablespaces(const std::string& restored, const st
 // Makes pg_tblspc write-protected. Replay of CREATE TABLESPACE then fails before it changes any data file.
 Result<void> protect_tablespaces(const std::string& restored);
 
-// Calls `recover`, under that protection if there are later tablespaces or the backup had it. Removes it afterwards.
+// Calls `recover`, under that protection if there are later tablespaces or it is already in place, and then removes it.
 Result<void> with_tablespaces_protected(const std::string& restored, const std::vector<std::string>& neighbors,
                                         const std::function<Result<void>()>& recover);
 

@@ -84,6 +84,31 @@ def test_tablespace_created_after_the_backup_is_not_overwritten(make_cluster):
     backup(cluster, "drill")
 
 
+@pytest.mark.parametrize("in_place", [False, True])
+def test_dropped_tablespace_whose_location_is_used_by_a_copy(make_cluster, in_place):
+    """The drill and the in-place restore replayed CREATE and DROP TABLESPACE, and deleted the files of the copy."""
+    cluster, primary = start(make_cluster)
+    os.chmod(os.path.join(primary.data, "pg_tblspc"), 0o700)
+    backup(cluster, "--full")
+    location = os.path.join(cluster.base, "spare")
+    os.mkdir(location)
+    shutil.chown(location, os.stat(primary.data).st_uid)
+    primary.sql(f"create tablespace spare location '{location}'")
+    primary.sql("create table placed tablespace spare as select 1 as id")
+    primary.sql("select pg_create_restore_point('placed')")
+    primary.sql("drop table placed")
+    primary.sql("drop tablespace spare", 60)
+
+    with Restored(cluster, "--to", "placed") as copy:
+        copy.sql("checkpoint")
+        table = os.path.join(location, copy.sql("select pg_relation_filepath('placed')")[0].split("/", 2)[2])
+        command = ("restore", "--to", "latest", "--in-place", "--confirm", cluster.name) if in_place else ("backup", "drill")
+        result = cluster.run(*command, "--name", cluster.name, seconds=300, code=None)
+        assert os.path.exists(table) and os.path.getsize(table) > 0
+        assert result.code != 0 and "would overwrite" in result.err
+    assert cluster.wait_healthy(120).sql("select id from known")[0] == "1"
+
+
 def test_backup_with_a_write_protected_pg_tblspc(make_cluster):
     """pgBackRest could not create the links in that directory, so neither a drill nor a restore worked."""
     cluster, primary = start(make_cluster, nodes=2)
