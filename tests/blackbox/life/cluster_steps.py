@@ -130,7 +130,7 @@ def store_passwords(life, machine, result):
             require(login.code == 0, "credentials", f"the printed URL does not connect: {login}")
 
 
-@step("app create", "app rotate", weight=3, seconds=0.5, while_paused=True, then={"has_app": True})
+@step("app create", weight=3, seconds=0.5, while_paused=True, then={"has_app": True})
 def app_create(life, choice):
     machine, name = life.machine(choice), APPLICATIONS[choice % len(APPLICATIONS)]
     store_passwords(life, machine, life.operator.run_step(machine, "app", "create", name, "--read-only", "-o", "json").result)
