@@ -104,7 +104,7 @@ bool QuorumElection::has_turn(Step& step, const model::Keyed<Promise>& mine, con
 void QuorumElection::fetch_missing_wal(Step& step, const std::string& ahead, const model::Keyed<Promise>& mine) {
   const model::Member* source = step.member(ahead);
   if (source == nullptr) return;
-  step.say_more(fmt::format("; fetching the remaining WAL from {}, which cannot be promoted", ahead));
+  step.say_more(fmt::format("; fetching the remaining WAL from {}, which is ahead", ahead));
   if (step.stopped()) return voter_.start_frozen(step);
   if (server_.restart_outgrown(step)) return;
   const bool reached = step.running() && step.answers().flush_lsn >= step.keys().promises.at(ahead).value.position.lsn;
@@ -115,7 +115,7 @@ void QuorumElection::fetch_missing_wal(Step& step, const std::string& ahead, con
     want.upstream_member = ahead;
     want.upstream_conn_url = source->conn_url;
   }
-  if (!configure(step, want, "fetching WAL from a replica that cannot be promoted") || !reached) return;
+  if (!configure(step, want, "fetching WAL from a replica that is ahead") || !reached) return;
   const auto position = own_position(step);
   if (step.answers().frozen_nonce != want.freeze_nonce || !position || !step.dcs_ready()) return;
   Promise renewed = mine.value;
