@@ -5,8 +5,7 @@
 // - If none is lowered, the replicas have the new values and one takes over, which interrupts writes less than a
 //   restart.
 // - Otherwise a standby keeps the higher value until its primary has restarted. The leader restarts in place, followed
-//   by
-//   those standbys.
+//   by those standbys.
 #pragma once
 
 #include <string>

@@ -2,7 +2,11 @@
 
 #include <utility>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/registry.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/worker_sharing.h"
 
 namespace pgdba::pool {
 
@@ -144,8 +148,8 @@ void Admin::set_disabled(std::string_view database, bool disabled) {
   }
 }
 
-Admin::Remaining Admin::remaining(std::string_view database) const {
-  Remaining left;
+RemainingServers Admin::remaining(std::string_view database) const {
+  RemainingServers left;
   for (const auto& pool : use<Registry>().pools()) {
     if (!concerns(*pool, database)) continue;
     left.servers += pool->servers + pool->orphans;

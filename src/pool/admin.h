@@ -12,10 +12,6 @@ namespace pgdba::pool {
 class Admin : Component<Assignment, Closer, Connector, Registry, WorkerSharing, WorkerState> {
  public:
   using Component::Component;
-  struct Remaining {
-    int servers = 0;
-    int marked = 0;  // to be closed when they are released
-  };
   void pause(std::string_view database);
   bool resume(std::string_view database);  // false: it was not paused
   void kill(std::string_view database);    // pauses, and closes all clients and servers at once
@@ -25,7 +21,7 @@ class Admin : Component<Assignment, Closer, Connector, Registry, WorkerSharing, 
   bool kill_client(uint64_t id);  // by shown_id(); false: there is none
   void close_clients(const Database& of, const CloseReason& reason);
   void set_disabled(std::string_view database, bool disabled);  // refuses new clients
-  [[nodiscard]] Remaining remaining(std::string_view database) const;
+  [[nodiscard]] RemainingServers remaining(std::string_view database) const;
   // Assigned servers stay until they are released; the next tick closes the idle ones.
   void pause_all(bool paused);
   void close_waiting(const CloseReason& reason);

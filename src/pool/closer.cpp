@@ -1,6 +1,21 @@
 #include "pool/closer.h"
 
-#include "pool/components.h"
+#include "pool/login/client_login.h"
+#include "pool/login/connect_failures.h"
+#include "pool/login/login_checks.h"
+#include "pool/recovery/commit_guard.h"
+#include "pool/recovery/orphans.h"
+#include "pool/recovery/recovery_driver.h"
+#include "pool/registry.h"
+#include "pool/relay/backend_signals.h"
+#include "pool/relay/cancel.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/preconnect.h"
+#include "pool/servers/replica_reads.h"
+#include "pool/servers/server_picker.h"
+#include "pool/servers/worker_sharing.h"
+#include "pool/session/session_tracker.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {

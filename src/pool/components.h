@@ -1,4 +1,4 @@
-// All components. A component can call only those that its declaration lists (component.h).
+// All components of one worker, and their connections. Only core.cpp includes this file.
 #pragma once
 
 #include "pool/admin.h"
@@ -42,3 +42,81 @@
 #include "pool/session/session_settings.h"
 #include "pool/session/session_tracker.h"
 #include "pool/session/startup_resets.h"
+
+namespace pgdba::pool {
+
+struct Components {
+  const Environment& environment;
+  WorkerState& state;
+  StatementTable::Digest digest;
+  Batch batch{};
+
+  // Each component receives the components that its declaration lists, in that order.
+  Registry registry{environment};
+  Closer closer{environment,  assignment, signals,  cancels,       failures, connector, login_checks, orphans,
+                preconnector, recoveries, registry, replica_reads, picker,   tracker,   sharing};
+  Admin admin{environment, assignment, closer, connector, registry, sharing, state};
+  Maintenance maintenance{environment, assignment,   cancels, catalog_reader, closer,   guard,           failures,
+                          connector,   login_checks, orphans, refusal,        registry, statement_relay, sharing};
+  // servers/
+  Assignment assignment{environment,   admission, catalog_reader, closer,           failures,
+                        connector,     queries,   login_checks,   preconnector,     recoveries,
+                        replica_reads, requests,  picker,         session_settings, sharing};
+  Connector connector{environment, closer, failures, registry, replication, picker, sharing};
+  Routing routing{environment,  admission,  assignment, closer,        connector,
+                  preconnector, recoveries, registry,   replica_reads, state};
+  Preconnector preconnector{environment, closer, connector, queries, verifier};
+  WorkerSharing sharing{environment, assignment, catalog_reader, closer, connector, login_checks, registry, picker};
+  PrimaryRefusal refusal{environment, closer, recoveries, registry};
+  ReplicaReads replica_reads{environment, assignment, closer, queries};
+  ServerPicker picker{environment, assignment, closer, failures, connector};
+  // login/
+  ClientAuthenticator client_auth{environment, admission, cancels, closer, dispatcher, refusal, registry};
+  Admission admission{environment, cancels,      closer,      failures, connector,
+                      dispatcher,  login_checks, replication, sharing};
+  ServerAuthenticator server_auth{environment, failures, verifier};
+  ServerVerifier verifier{environment,  admission,    assignment,  failures,    connector, queries,
+                          login_checks, preconnector, replication, server_kind, tracker,   unix_socket};
+  ConnectFailures failures{environment, closer, connector, login_checks, replica_reads, server_kind, unix_socket};
+  UnixSocketSwitch unix_socket{environment, closer, queries, verifier};
+  Replication replication{environment, admission, failures, connector};
+  LoginChecks login_checks{environment, admission, assignment, catalog_reader,   closer,
+                           failures,    queries,   verifier,   session_settings, sharing};
+  ServerKind server_kind{environment, closer, failures, queries};
+  // relay/
+  Dispatcher dispatcher{environment, assignment, client_auth, closer,      queries,         orphans,
+                        recoveries,  requests,   responses,   server_auth, session_settings};
+  RequestRelay requests{environment, signals, batch,     closer,           guard,   internal,       query_block,
+                        output,      routing, sequences, session_settings, tracker, startup_resets, statement_relay};
+  ResponseRelay responses{environment,      admission, assignment,     batch,       closer,     guard,
+                          dispatcher,       calls,     queries,        query_block, recoveries, output,
+                          session_settings, tracker,   statement_relay};
+  RelayOutput output{environment, batch, guard};
+  InternalQueries queries{environment,  assignment, catalog_reader,   closer,        failures,
+                          login_checks, recoveries, output,           replica_reads, responses,
+                          server_kind,  verifier,   session_settings, tracker,       unix_socket};
+  CancelRequests cancels{environment, assignment, closer, dispatcher, recoveries, sharing};
+  BackendSignals signals{environment, assignment, connector, dispatcher, registry, tracker, sharing};
+  InternalRequests internal{environment, batch, output};
+  // session/
+  SequenceValues sequences{environment, calls, internal};
+  SessionSettings session_settings{environment, batch,      cancels, closer,   queries,
+                                   internal,    recoveries, output,  responses};
+  SessionTracker tracker{environment, assignment, catalog_reader, connector, dispatcher,
+                         calls,       queries,    replica_reads,  sequences, verifier};
+  StartupResets startup_resets{environment, batch, internal, requests};
+  // prepared/
+  StatementRelay statement_relay{
+      {environment, signals, batch, internal, output, requests, sequences, tracker, startup_resets}, digest};
+  // catalog/
+  CatalogReader catalog_reader{environment, assignment, closer, guard, queries, registry, tracker, sharing};
+  FunctionCalls calls{environment, catalog_reader};
+  // recovery/
+  CommitGuard guard{{environment, batch, closer, internal, query_block, output, requests}, digest};
+  Orphans orphans{environment, assignment, connector, registry, sharing};
+  QueryBlock query_block{environment, batch, guard, output, responses};
+  RecoveryDriver recoveries{environment, assignment, closer,          guard,  dispatcher,
+                            queries,     tracker,    statement_relay, sharing};
+};
+
+}  // namespace pgdba::pool

@@ -3,8 +3,20 @@
 #include <algorithm>
 #include <string>
 
-#include "pool/components.h"
+#include "pool/catalog/catalog_reader.h"
+#include "pool/closer.h"
+#include "pool/login/connect_failures.h"
+#include "pool/login/login_checks.h"
+#include "pool/prepared/statement_relay.h"
+#include "pool/recovery/commit_guard.h"
+#include "pool/recovery/orphans.h"
+#include "pool/registry.h"
+#include "pool/relay/cancel.h"
+#include "pool/servers/assignment.h"
 #include "pool/servers/cluster_state.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/primary_refusal.h"
+#include "pool/servers/worker_sharing.h"
 
 namespace pgdba::pool {
 

@@ -24,6 +24,15 @@ struct RouteState {
   bool unreachable = false;     // closed, and clients are sent to another pooler (primary_refusal.h)
 };
 
+struct RouteLoad {
+  int assigned = 0, waiting = 0;
+};
+
+struct RemainingServers {
+  int servers = 0;
+  int marked = 0;  // to be closed when they are released
+};
+
 struct WorkerState {
   TimePoint now = 0;
   std::array<RouteState, 4> routes;  // by Route

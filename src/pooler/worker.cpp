@@ -1,4 +1,3 @@
-#include "pool/login/client_login.h"
 #include "pooler/worker.h"
 
 #include <cerrno>

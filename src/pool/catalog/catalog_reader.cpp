@@ -3,8 +3,14 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/recovery/commit_guard.h"
+#include "pool/registry.h"
+#include "pool/relay/internal_queries.h"
 #include "pool/relay/relay_text.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/worker_sharing.h"
+#include "pool/session/session_tracker.h"
 
 namespace pgdba::pool {
 

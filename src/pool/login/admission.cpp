@@ -2,7 +2,16 @@
 
 #include <algorithm>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/client_login.h"
+#include "pool/login/connect_failures.h"
+#include "pool/login/login_checks.h"
+#include "pool/login/replication.h"
+#include "pool/login/server_login.h"
+#include "pool/relay/cancel.h"
+#include "pool/relay/dispatcher.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/worker_sharing.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {

@@ -3,7 +3,12 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/admission.h"
+#include "pool/registry.h"
+#include "pool/relay/cancel.h"
+#include "pool/relay/dispatcher.h"
+#include "pool/servers/primary_refusal.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_md5.h"

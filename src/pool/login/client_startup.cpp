@@ -3,7 +3,8 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/client_login.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {

@@ -3,7 +3,13 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/login_checks.h"
+#include "pool/login/server_kind.h"
+#include "pool/login/server_login.h"
+#include "pool/login/unix_socket.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/replica_reads.h"
 
 namespace pgdba::pool {
 

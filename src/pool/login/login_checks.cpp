@@ -6,8 +6,17 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/components.h"
+#include "pool/catalog/catalog_reader.h"
+#include "pool/closer.h"
+#include "pool/login/admission.h"
+#include "pool/login/connect_failures.h"
+#include "pool/login/server_login.h"
+#include "pool/login/server_verifier.h"
+#include "pool/relay/internal_queries.h"
 #include "pool/relay/relay_text.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/worker_sharing.h"
+#include "pool/session/session_settings.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {

@@ -1,6 +1,10 @@
 #include "pool/login/replication.h"
 
-#include "pool/components.h"
+#include "pool/login/admission.h"
+#include "pool/login/client_login.h"
+#include "pool/login/connect_failures.h"
+#include "pool/login/server_login.h"
+#include "pool/servers/connector.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {

@@ -3,7 +3,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/connect_failures.h"
+#include "pool/login/server_login.h"
+#include "pool/relay/internal_queries.h"
 
 namespace pgdba::pool {
 

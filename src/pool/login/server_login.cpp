@@ -2,7 +2,9 @@
 
 #include <utility>
 
-#include "pool/components.h"
+#include "pool/login/client_login.h"
+#include "pool/login/connect_failures.h"
+#include "pool/login/server_verifier.h"
 #include "pool/servers/cluster_state.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"

@@ -3,9 +3,20 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/components.h"
+#include "pool/login/admission.h"
+#include "pool/login/connect_failures.h"
+#include "pool/login/login_checks.h"
+#include "pool/login/replication.h"
+#include "pool/login/server_kind.h"
+#include "pool/login/server_login.h"
+#include "pool/login/unix_socket.h"
 #include "pool/recovery/primary_starts.h"
+#include "pool/relay/internal_queries.h"
+#include "pool/servers/assignment.h"
 #include "pool/servers/cluster_state.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/preconnect.h"
+#include "pool/session/session_tracker.h"
 
 namespace pgdba::pool {
 

@@ -2,7 +2,9 @@
 
 #include <utility>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/server_verifier.h"
+#include "pool/relay/internal_queries.h"
 
 namespace pgdba::pool {
 

@@ -1,9 +1,13 @@
 // EXECUTE, PREPARE and DEALLOCATE commands that name a statement which the client prepared through the protocol.
 #include <algorithm>
 
-#include "pool/components.h"
 #include "pool/prepared/statement_messages.h"
+#include "pool/prepared/statement_relay.h"
+#include "pool/recovery/commit_guard.h"
+#include "pool/relay/internal_requests.h"
+#include "pool/relay/output.h"
 #include "pool/relay/relay_text.h"
+#include "pool/relay/request_relay.h"
 
 namespace pgdba::pool {
 

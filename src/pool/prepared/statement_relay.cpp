@@ -3,9 +3,15 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "pool/components.h"
 #include "pool/prepared/statement_messages.h"
+#include "pool/recovery/commit_guard.h"
+#include "pool/relay/backend_signals.h"
+#include "pool/relay/batch.h"
+#include "pool/relay/internal_requests.h"
 #include "pool/relay/relay_text.h"
+#include "pool/session/sequence_values.h"
+#include "pool/session/session_tracker.h"
+#include "pool/session/startup_resets.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"

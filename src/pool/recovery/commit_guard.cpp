@@ -5,9 +5,13 @@
 
 #include "base/sql_lexer.h"
 #include "base/text.h"
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/recovery/query_block.h"
 #include "pool/recovery/recovery.h"
+#include "pool/relay/batch.h"
+#include "pool/relay/internal_requests.h"
 #include "pool/relay/relay_text.h"
+#include "pool/relay/request_relay.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {

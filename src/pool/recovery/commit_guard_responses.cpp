@@ -2,8 +2,12 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/recovery/commit_guard.h"
+#include "pool/recovery/query_block.h"
 #include "pool/recovery/recovery.h"
+#include "pool/relay/batch.h"
+#include "pool/relay/output.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {

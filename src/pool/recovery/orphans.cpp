@@ -2,7 +2,10 @@
 
 #include <utility>
 
-#include "pool/components.h"
+#include "pool/registry.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/worker_sharing.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {

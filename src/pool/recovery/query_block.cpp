@@ -4,8 +4,11 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/components.h"
+#include "pool/recovery/commit_guard.h"
 #include "pool/recovery/recovery.h"
+#include "pool/relay/batch.h"
+#include "pool/relay/output.h"
+#include "pool/relay/response_relay.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {

@@ -3,8 +3,15 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/prepared/statement_relay.h"
+#include "pool/recovery/commit_guard.h"
 #include "pool/recovery/recovery.h"
+#include "pool/relay/dispatcher.h"
+#include "pool/relay/internal_queries.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/worker_sharing.h"
+#include "pool/session/session_tracker.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {

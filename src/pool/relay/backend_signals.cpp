@@ -6,7 +6,12 @@
 
 #include "base/sql_lexer.h"
 #include "base/text.h"
-#include "pool/components.h"
+#include "pool/registry.h"
+#include "pool/relay/dispatcher.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/worker_sharing.h"
+#include "pool/session/session_tracker.h"
 
 namespace pgdba::pool {
 

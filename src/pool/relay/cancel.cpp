@@ -3,7 +3,12 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/client_login.h"
+#include "pool/recovery/recovery_driver.h"
+#include "pool/relay/dispatcher.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/worker_sharing.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 

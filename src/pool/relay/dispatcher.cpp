@@ -2,7 +2,16 @@
 
 #include <algorithm>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/client_login.h"
+#include "pool/login/server_login.h"
+#include "pool/recovery/orphans.h"
+#include "pool/recovery/recovery_driver.h"
+#include "pool/relay/internal_queries.h"
+#include "pool/relay/request_relay.h"
+#include "pool/relay/response_relay.h"
+#include "pool/servers/assignment.h"
+#include "pool/session/session_settings.h"
 
 namespace pgdba::pool {
 

@@ -2,9 +2,22 @@
 
 #include <algorithm>
 
-#include "pool/components.h"
+#include "pool/catalog/catalog_reader.h"
+#include "pool/closer.h"
+#include "pool/login/connect_failures.h"
+#include "pool/login/login_checks.h"
+#include "pool/login/server_kind.h"
+#include "pool/login/server_verifier.h"
+#include "pool/login/unix_socket.h"
 #include "pool/recovery/recovery.h"
+#include "pool/recovery/recovery_driver.h"
+#include "pool/relay/output.h"
 #include "pool/relay/relay_text.h"
+#include "pool/relay/response_relay.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/replica_reads.h"
+#include "pool/session/session_settings.h"
+#include "pool/session/session_tracker.h"
 #include "wire/pg_build.h"
 #include "wire/pg_parse.h"
 

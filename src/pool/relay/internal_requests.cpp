@@ -2,7 +2,8 @@
 
 #include <algorithm>
 
-#include "pool/components.h"
+#include "pool/relay/batch.h"
+#include "pool/relay/output.h"
 #include "pool/relay/relay_text.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"

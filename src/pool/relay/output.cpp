@@ -1,6 +1,7 @@
 #include "pool/relay/output.h"
 
-#include "pool/components.h"
+#include "pool/recovery/commit_guard.h"
+#include "pool/relay/batch.h"
 
 namespace pgdba::pool {
 

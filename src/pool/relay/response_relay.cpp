@@ -3,7 +3,21 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/components.h"
+#include "pool/catalog/function_calls.h"
+#include "pool/closer.h"
+#include "pool/login/admission.h"
+#include "pool/login/server_login.h"
+#include "pool/prepared/statement_relay.h"
+#include "pool/recovery/commit_guard.h"
+#include "pool/recovery/query_block.h"
+#include "pool/recovery/recovery_driver.h"
+#include "pool/relay/batch.h"
+#include "pool/relay/dispatcher.h"
+#include "pool/relay/internal_queries.h"
+#include "pool/relay/output.h"
+#include "pool/servers/assignment.h"
+#include "pool/session/session_settings.h"
+#include "pool/session/session_tracker.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
 

@@ -2,7 +2,20 @@
 
 #include <utility>
 
-#include "pool/components.h"
+#include "pool/catalog/catalog_reader.h"
+#include "pool/closer.h"
+#include "pool/login/admission.h"
+#include "pool/login/connect_failures.h"
+#include "pool/login/login_checks.h"
+#include "pool/recovery/recovery_driver.h"
+#include "pool/relay/internal_queries.h"
+#include "pool/relay/request_relay.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/preconnect.h"
+#include "pool/servers/replica_reads.h"
+#include "pool/servers/server_picker.h"
+#include "pool/servers/worker_sharing.h"
+#include "pool/session/session_settings.h"
 
 namespace pgdba::pool {
 

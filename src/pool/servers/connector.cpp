@@ -2,7 +2,13 @@
 
 #include <algorithm>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/connect_failures.h"
+#include "pool/login/replication.h"
+#include "pool/registry.h"
+#include "pool/servers/replica_reads.h"
+#include "pool/servers/server_picker.h"
+#include "pool/servers/worker_sharing.h"
 
 namespace pgdba::pool {
 

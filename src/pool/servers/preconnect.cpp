@@ -2,8 +2,11 @@
 
 #include <algorithm>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/server_verifier.h"
+#include "pool/relay/internal_queries.h"
 #include "pool/servers/cluster_state.h"
+#include "pool/servers/connector.h"
 
 namespace pgdba::pool {
 

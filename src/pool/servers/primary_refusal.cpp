@@ -2,7 +2,10 @@
 
 #include <vector>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/client_login.h"
+#include "pool/recovery/recovery_driver.h"
+#include "pool/registry.h"
 
 namespace pgdba::pool {
 

@@ -4,7 +4,10 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/relay/internal_queries.h"
+#include "pool/relay/message_cursor.h"
+#include "pool/servers/assignment.h"
 
 namespace pgdba::pool {
 

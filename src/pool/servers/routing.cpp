@@ -2,7 +2,14 @@
 
 #include <algorithm>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/admission.h"
+#include "pool/recovery/recovery_driver.h"
+#include "pool/registry.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/preconnect.h"
+#include "pool/servers/replica_reads.h"
 
 namespace pgdba::pool {
 
@@ -85,8 +92,8 @@ void Routing::resume_sessions(Pool& pool) {
   }
 }
 
-Routing::Load Routing::load(Route which, std::vector<const Client*>* in_flight) const {
-  Load load;
+RouteLoad Routing::load(Route which, std::vector<const Client*>* in_flight) const {
+  RouteLoad load;
   // An upgrade stops the replicas as well, so their transactions are drained with those of the primary.
   const bool with_readers = which == Route::primary && route(which).upgrade_until != 0;
   for (const auto& pool : use<Registry>().pools()) {

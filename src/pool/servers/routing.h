@@ -14,14 +14,11 @@ class Routing : Component<Admission, Assignment, Closer, Connector, Preconnector
                           ReplicaReads, WorkerState> {
  public:
   using Component::Component;
-  struct Load {
-    int assigned = 0, waiting = 0;
-  };
   void set_route(Route which, RouteState state);
   // True: the client has a server, but its next transaction waits while the primary moves. The switchover would
   // otherwise wait for that transaction, and abort it at its timeout.
   bool session_waits(Client& client, std::string_view in);
-  [[nodiscard]] Load load(Route which, std::vector<const Client*>* in_flight) const;
+  [[nodiscard]] RouteLoad load(Route which, std::vector<const Client*>* in_flight) const;
   // Closes the route's servers for which `keep` is false, each as soon as it is free.
   void retire(Route which, const std::function<bool(const Server&)>& keep, std::string_view why);
 

@@ -2,8 +2,12 @@
 
 #include <algorithm>
 
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/login/connect_failures.h"
 #include "pool/relay/relay_text.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/connector.h"
+#include "pool/sql/builtin_functions.h"
 #include "wire/pg_parse.h"
 
 namespace pgdba::pool {

@@ -2,7 +2,13 @@
 
 #include <limits>
 
-#include "pool/components.h"
+#include "pool/catalog/catalog_reader.h"
+#include "pool/closer.h"
+#include "pool/login/login_checks.h"
+#include "pool/registry.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/server_picker.h"
 
 namespace pgdba::pool {
 

@@ -2,7 +2,8 @@
 
 #include <algorithm>
 
-#include "pool/components.h"
+#include "pool/catalog/function_calls.h"
+#include "pool/relay/internal_requests.h"
 
 namespace pgdba::pool {
 

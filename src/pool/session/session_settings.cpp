@@ -4,8 +4,16 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/components.h"
+#include "pool/closer.h"
+#include "pool/recovery/recovery_driver.h"
+#include "pool/relay/batch.h"
+#include "pool/relay/cancel.h"
+#include "pool/relay/internal_queries.h"
+#include "pool/relay/internal_requests.h"
+#include "pool/relay/output.h"
 #include "pool/relay/relay_text.h"
+#include "pool/relay/response_relay.h"
+#include "pool/session/startup_resets.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"

@@ -4,8 +4,16 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/components.h"
+#include "pool/catalog/catalog_reader.h"
+#include "pool/catalog/function_calls.h"
+#include "pool/login/server_verifier.h"
+#include "pool/relay/dispatcher.h"
+#include "pool/relay/internal_queries.h"
 #include "pool/relay/relay_text.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/replica_reads.h"
+#include "pool/session/sequence_values.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"

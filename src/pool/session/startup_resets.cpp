@@ -4,7 +4,9 @@
 #include <charconv>
 
 #include "base/text.h"
-#include "pool/components.h"
+#include "pool/relay/batch.h"
+#include "pool/relay/internal_requests.h"
+#include "pool/relay/request_relay.h"
 #include "wire/pg_build.h"
 #include "wire/pg_parse.h"
 

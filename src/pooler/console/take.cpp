@@ -11,6 +11,7 @@
 #include "conf/pooler_rules.h"
 #include "net/resolver.h"
 #include "pool/core.h"
+#include "pool/session/session_tracker.h"
 #include "pooler/console/blockers.h"
 #include "pooler/console/part.h"
 #include "pooler/directory.h"
