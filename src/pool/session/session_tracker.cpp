@@ -223,6 +223,8 @@ void SessionTracker::send_check(Server& server, uint32_t unknown) {
     std::erase_if(server.left.kept, [](const Setting& setting) { return setting.name != kUnlisted; });
     // The session may have settings that cannot be read: custom ones, and those that its current role may not see.
     Client* client = server.client;
+    // Its client has left while the definitions were read.
+    if (client == nullptr && !server.login) leave_behind(server, trace::settings);
     if (client != nullptr && (((traces.kinds | client->session.pins) & (trace::settings | trace::function)) != 0 ||
                               client->session.tracking == Tracking::server)) {
       // Another value each time, or the client would find its own older settings on a server that it had before.

@@ -209,6 +209,18 @@ def test_state_stays_with_the_caller(relay, informed_pooler, path, state):
             assert_state_stays(caller, [other], f"select enter_{CASES.index((path, state))}()", state)
 
 
+@pytest.mark.parametrize("state", STATES)
+def test_state_ends_with_a_caller_that_leaves_during_the_check(postgres, pooler, state):
+    """A custom parameter reached the next client if the caller left while the pooler read the function's definition."""
+    for _ in range(5):
+        number = next(NUMBERS)
+        postgres.sql(definitions(entry("perform leave_@()"), state, number).replace("app.tenant", f"app.tenant_{number}"))
+        with Wire(pooler.port, "joe") as other:
+            with Wire(pooler.port, "joe") as caller:
+                caller.sql(f"select enter_{number}()")
+            assert other.value(f"select {STATES[state][1]}".replace("app.tenant", f"app.tenant_{number}")) != "t"
+
+
 def create_objects(postgres, sql):
     number = next(NUMBERS)
     postgres.sql(definitions(sql, "setting", number))
