@@ -105,7 +105,6 @@ Result<void> set_certificate(ssl_ctx_st* context, const Side& side) {
   if (const auto failed = net::use_certificate(context, side.cert_file, side.key_file)) {
     return wrong(side.prefix + (failed->in_key ? "_key_file" : "_cert_file"), failed->file);
   }
-  if (SSL_CTX_check_private_key(context) != 1) return wrong(side.prefix + "_key_file", side.key_file.empty() ? side.cert_file : side.key_file);
   return {};
 }
 

@@ -428,6 +428,12 @@ TEST_F(HttpServerTest, tls_with_client_certificates) {
   ASSERT_TRUE(mine.run_blocking(main(), os::boot_now() + 20s));
   EXPECT_EQ(silent.front().read_all(), "<EOF>");
   test::record_time("unit.http_loop_delay_tls", std::chrono::milliseconds(worst_delay_ms.load()));
+  ASSERT_EQ(std::system(("openssl genpkey -algorithm ed25519 -out " + dir + "/other_type.key").c_str()), 0);
+  TlsClientOptions other_type;
+  other_type.cert_file = dir + "/client.pem";
+  other_type.key_file = dir + "/other_type.key";
+  const auto refused = TlsContext::client(other_type);
+  EXPECT_TRUE(!refused && refused.error().text.find("key type mismatch") != std::string::npos) << (refused ? "accepted" : refused.error().text);
   EXPECT_EQ(std::system(("rm -r " + dir).c_str()), 0);
 }
 
