@@ -62,6 +62,7 @@ std::string backup_job_summary(std::string_view job) {
   if (job == "drilled") return "recording the result of the restore test";
   if (job == "movable") return "checking that the data directory can be replaced";
   if (job == "stage") return "restoring a backup into a staging directory";
+  if (job == "password_digest") return "checking whether a password has changed during the restore";
   return fmt::format("running backup job {}", log::quoted(job));
 }
 

@@ -12,6 +12,7 @@
 
 #include "backup/key_access.h"
 #include "backup/main.h"
+#include "backup/tablespace_guard.h"
 #include "base/human.h"
 #include "base/text.h"
 #include "net/log.h"
@@ -47,7 +48,7 @@ void remove_orphans(const pg::Layout& layout) {
   constexpr std::string_view kPrefix = "backup.job.";
   for (const std::string& name : os::list_folder(layout.state_dir)) {
     if (name.starts_with(kPrefix) && !os::exists("/proc/" + name.substr(kPrefix.size())))
-      (void)os::remove_tree(layout.in_state(name));
+      remove_restored_tree(layout.in_state(name));
   }
 }
 
@@ -151,16 +152,27 @@ void say(const std::string& line) {
 }
 
 int job_main() {
-  static const JobTable kJobs = {{"examine", examine_job},     {"mark", mark_job},
-                                 {"create", create_job},       {"settle", settle_job},
-                                 {"keys", keys_job},           {"catalog", catalog_job},
-                                 {"backup", backup_job},       {"serve", serve_job},
-                                 {"flush", flush_job},         {"survey", survey_job},
-                                 {"drill", drill_job},         {"drilled", drilled_job},
-                                 {"clone", clone_job},         {"movable", movable_job},
-                                 {"stage", stage_job},         {"discard", discard_job},
-                                 {"origin", origin_job},       {"clone_origin", clone_origin_job},
-                                 {"uri_style", uri_style_job}, {"undo_overrides", undo_overrides_job}};
+  static const JobTable kJobs = {{"examine", examine_job},
+                                 {"mark", mark_job},
+                                 {"create", create_job},
+                                 {"settle", settle_job},
+                                 {"keys", keys_job},
+                                 {"catalog", catalog_job},
+                                 {"backup", backup_job},
+                                 {"serve", serve_job},
+                                 {"flush", flush_job},
+                                 {"survey", survey_job},
+                                 {"drill", drill_job},
+                                 {"drilled", drilled_job},
+                                 {"clone", clone_job},
+                                 {"movable", movable_job},
+                                 {"stage", stage_job},
+                                 {"discard", discard_job},
+                                 {"password_digest", password_digest_job},
+                                 {"origin", origin_job},
+                                 {"clone_origin", clone_origin_job},
+                                 {"uri_style", uri_style_job},
+                                 {"undo_overrides", undo_overrides_job}};
   return run_job(kJobs);
 }
 

@@ -83,10 +83,11 @@ Answer drill_job(Job& job);
 Answer drilled_job(Job& job);  // notes how it ended
 
 // job_restore.cpp
-Answer clone_job(Job& job);    // the newest backup into the empty data directory
-Answer movable_job(Job& job);  // whether the data can be kept aside, with room for the restored one
-Answer stage_job(Job& job);    // a restored server beside the data, for agent/replacement.h
-Answer discard_job(Job& job);  // removes the staged data; with `kept`, also the previous data
+Answer clone_job(Job& job);            // the newest backup into the empty data directory
+Answer movable_job(Job& job);          // whether the data can be kept aside, with room for the restored one
+Answer stage_job(Job& job);            // a restored server beside the data, for agent/replacement.h
+Answer password_digest_job(Job& job);  // differs from that of stage_job() if a password has changed since
+Answer discard_job(Job& job);          // removes the staged data; with `kept`, also the previous data
 
 // job_origin.cpp
 Answer origin_job(

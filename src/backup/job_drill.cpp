@@ -141,6 +141,7 @@ Result<bool> look_inside(Job& job, const std::string& data) {
   }
   if (!server.preload_error().empty()) say("shared_preload_libraries are not loaded: " + server.preload_error());
   say("the restored server started and replayed the archived WAL");
+  if (auto done = remove_dropped_tablespaces(server, data); !done) return tl::unexpected(done.error());
   auto verified = find_latest_commit(job, server);
   if (!verified) return verified;
   ContentChecks checks(job, server);

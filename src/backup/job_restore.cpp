@@ -5,6 +5,7 @@
 #include "backup/restore.h"
 #include "backup/role_passwords.h"
 #include "base/text.h"
+#include "net/certificates.h"
 #include "os/durable.h"
 #include "pg/datadir/elsewhere.h"
 #include "pg/datadir/replacement.h"
@@ -23,6 +24,14 @@ std::string keep_service_roles(Job& job) {
       R"(FROM pg_authid WHERE rolname IN ('pgdba_pooler', 'pgdba_monitor'))",
       5s);
   return rows ? std::string(rows->text(0, "statements").value_or("")) : std::string();
+}
+
+// Covers every password that the restored data receives. Empty if no primary can be queried.
+std::string password_digest(Job& job) {
+  return read_password_statements(job, {job.login("superuser").user, job.login("replication").user,
+                                        job.login("rewind").user, "pgdba_pooler", "pgdba_monitor"})
+      .map(net::sha256_hex)
+      .value_or("");
 }
 
 }  // namespace
@@ -68,6 +77,7 @@ Answer stage_job(Job& job) {
   if (auto removed = pg::discard_staged(job.layout); !removed) return tl::unexpected(removed.error());
   const RestoreOrder order{job.order.text("label"), recovery_target_of(job.order["moment"]), job.scratch.path + "/data",
                            static_cast<uint32_t>(job.order.integer("timeline"))};
+  const std::string passwords = password_digest(job);  // first, so that it is not newer than the passwords below
   const NewHome home{job.member.text("bin_dir"),
                      job.layout.in_run("r"),
                      {job.login("superuser"), job.login("replication"), job.login("rewind")},
@@ -88,8 +98,12 @@ Answer stage_job(Job& job) {
   wire::JsonValue out;
   if (restored->last_transaction) out.set("last_transaction", format_utc(*restored->last_transaction));
   out.set("warnings", wire::JsonValue::List(restored->warnings.begin(), restored->warnings.end()));
-  out.set("complete", restored->complete);
+  out.set("complete", restored->complete).set("password_digest", passwords);
   return out.set("id", id).set("parameters", restored->parameters).set("history", restored->history);
+}
+
+Answer password_digest_job(Job& job) {
+  return wire::JsonValue().set("password_digest", password_digest(job));
 }
 
 Answer discard_job(Job& job) {

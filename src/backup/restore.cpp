@@ -60,19 +60,6 @@ Result<void> set_passwords(PrivateServer& server, const std::vector<pg::Login>& 
   return {};
 }
 
-// Replay of DROP TABLESPACE leaves the link in a write-protected pg_tblspc, and pgBackRest cannot back up such a
-// server.
-Result<void> remove_dropped_tablespaces(PrivateServer& server, const std::string& data_dir) {
-  const auto dropped = server.ask(
-      "SELECT name FROM pg_ls_dir('pg_tblspc') AS name WHERE name NOT IN (SELECT oid::text FROM pg_tablespace)");
-  if (!dropped) return tl::unexpected(dropped.error());
-  for (size_t row = 0; row < dropped->size(); ++row) {
-    const std::string link = fmt::format("{}/pg_tblspc/{}", data_dir, dropped->text(row, "name").value_or("?"));
-    if (auto removed = os::remove_tree(link); !removed) return removed;  // it follows no link
-  }
-  return {};
-}
-
 wire::JsonValue settings_in(const std::string& data_dir) {
   wire::JsonValue out = wire::JsonValue::object();
   auto text = os::read_file(data_dir + "/patroni.dynamic.json");

@@ -12,7 +12,8 @@ namespace {
 constexpr const char* kPasswordStatements = R"(
   SELECT pg_is_in_recovery() AS standby, string_agg(format(
     'UPDATE pg_authid SET rolpassword = %L, rolvaliduntil = %L WHERE rolname = %L AND (%L OR %s);',
-    rolpassword, to_json(rolvaliduntil) #>> '{{}}', rolname, rolname = ANY (ARRAY[{1}]::name[]), {2}), '') AS statements
+    rolpassword, to_json(rolvaliduntil) #>> '{{}}', rolname, rolname = ANY (ARRAY[{1}]::name[]), {2}), ''
+    ORDER BY rolname) AS statements
   FROM pg_authid WHERE rolname = ANY (ARRAY[{1}]::name[]) OR {0})";
 constexpr const char* kIsApplicationRole = "shobj_description(oid, 'pg_authid') LIKE 'pgdba application %'";
 

@@ -5,6 +5,7 @@
 #include <filesystem>
 #include <set>
 
+#include "backup/private_server.h"
 #include "os/files.h"
 
 namespace pgdba::backup {
@@ -64,6 +65,17 @@ Result<void> with_tablespaces_protected(const std::string& restored, const std::
                             location.string()));
   }
   return fail(Errc::denied, later + "the files at its original location; use a later backup or an earlier target");
+}
+
+Result<void> remove_dropped_tablespaces(PrivateServer& server, const std::string& data_dir) {
+  const auto dropped = server.ask(
+      "SELECT name FROM pg_ls_dir('pg_tblspc') AS name WHERE name NOT IN (SELECT oid::text FROM pg_tablespace)");
+  if (!dropped) return tl::unexpected(dropped.error());
+  for (size_t row = 0; row < dropped->size(); ++row) {
+    const std::string link = fmt::format("{}/pg_tblspc/{}", data_dir, dropped->text(row, "name").value_or("?"));
+    if (auto removed = os::remove_tree(link); !removed) return removed;  // it follows no link
+  }
+  return {};
 }
 
 bool allow_writes_below(const std::vector<std::string>& directories) {

@@ -12,6 +12,8 @@
 
 namespace pgdba::backup {
 
+class PrivateServer;
+
 // The locations of the tablespaces that one of the data directories `neighbors` has and `restored` lacks.
 std::vector<std::string> later_tablespaces(const std::string& restored, const std::vector<std::string>& neighbors);
 
@@ -21,6 +23,9 @@ Result<void> protect_tablespaces(const std::string& restored);
 // Calls `recover`, under that protection if there are later tablespaces or it is already in place, and then removes it.
 Result<void> with_tablespaces_protected(const std::string& restored, const std::vector<std::string>& neighbors,
                                         const std::function<Result<void>()>& recover);
+
+// Replay of DROP TABLESPACE cannot remove the link under that protection, and pgBackRest and pg_checksums fail on it.
+Result<void> remove_dropped_tablespaces(PrivateServer& server, const std::string& data_dir);
 
 // Gives the owner write permission on these directories and all below them. Follows no link. False: no mode was
 // changed.

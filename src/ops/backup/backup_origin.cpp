@@ -170,6 +170,17 @@ Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Recover
   return backup::RestoreOrder{*chosen, std::move(target), {}, origin.timeline};
 }
 
+void name_other_stanzas(const Progress& progress, const Origin& origin, const RestoreOptions& options,
+                        const backup::RecoveryTarget& target) {
+  const backup::Catalog& catalog = origin.catalog;
+  if (target.kind != backup::RecoveryTarget::Kind::time || catalog.earlier.empty() || !options.place.stanza.empty())
+    return;
+  progress.say(
+      fmt::format("using stanza {}, which lacks the writes that a rollback or an in-place restore has discarded; other "
+                  "stanzas (select with --stanza): {}",
+                  catalog.stanza.name, join(catalog.earlier, ", ")));
+}
+
 std::string describe(const Origin& origin, const backup::RestoreOrder& order) {
   std::string out =
       fmt::format("{} as it was at {}, from backup {}", origin.name, backup::describe(order.target), order.label);

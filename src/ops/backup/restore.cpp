@@ -106,6 +106,7 @@ Done restore(Context& context, const RestoreOptions& options) {
   if (!origin) return tl::unexpected(origin.error());
   const auto order = choose_order(*origin, *target, options.backup);
   if (!order) return tl::unexpected(order.error());
+  name_other_stanzas(context.progress, *origin, options, *target);
   return restore_new_cluster(context, options, *origin, *order);
 }
 

@@ -35,6 +35,25 @@ wire::JsonValue patch_after(const BackupSite& site, const std::string& stanza, c
   return patch.set(wire::kBackupKey, plan.set("restored", id));
 }
 
+// The staged data has the settings and passwords from the time at which the restore began.
+Outcome<void> check_concurrent_changes(BackupSite& site, const MemberSight& source, const wire::JsonValue& staged) {
+  if (const auto plan = site.plan; !site.read_config() || plan != site.plan)
+    return give_up(Exit::refused,
+                   "the backup settings were changed concurrently or could not be read; nothing was changed",
+                   "the same command again");
+  const std::string before = staged.text("password_digest");
+  if (before.empty()) return {};  // an older agent, or there was no primary
+  const std::string now = site.run(source, job("password_digest")).value_or(wire::JsonValue()).text("password_digest");
+  if (now.empty()) {
+    site.action->progress().warn(
+        "could not read the current passwords; those from the start of the restore will be valid");
+  } else if (now != before) {
+    return give_up(Exit::refused, "a password was changed during the restore, which would undo it; nothing was changed",
+                   "the same command again");
+  }
+  return {};
+}
+
 Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration timeout) {
   ClusterAction& action = *site.action;
   const auto late = [&](const char* what) {
@@ -92,10 +111,10 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
     return give_up(Exit::refused, "not confirmed; nothing was changed");
   }
   site.action->before = site.action->look_again(2s);
-  if (const auto plan = site.plan; !site.read_config() || plan != site.plan)
-    return give_up(Exit::refused,
-                   "the backup settings were changed concurrently or could not be read; nothing was changed",
-                   "the same command again");
+  if (auto unchanged = check_concurrent_changes(site, source, *staged); !unchanged) {
+    (void)site.run(source, job("discard"));
+    return tl::unexpected(unchanged.error());
+  }
   // A member that does not take this order clones the leader.
   for (const MemberSight& member : site.action->before.members) {
     if (member.status && member.name != source.name)
@@ -127,6 +146,7 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
   if (!origin) return tl::unexpected(origin.error());
   const auto order = choose_order(*origin, target, options.backup);
   if (!order) return tl::unexpected(order.error());
+  name_other_stanzas(progress, *origin, options, target);
   const bool has_gap = !origin->catalog.spans.empty() && !origin->catalog.spans.back().missing.empty();
   if (!ask && target.kind == backup::RecoveryTarget::Kind::latest && (has_gap || origin->lags))
     return give_up(Exit::refused,

@@ -135,6 +135,19 @@ def test_backup_with_a_write_protected_pg_tblspc(make_cluster):
     assert primary.sql("select (select sum(id) from in_first), (select sum(id) from in_second)") == ("3", "1")
 
 
+def test_drill_after_drop_tablespace(make_cluster):
+    """pg_checksums failed on the link that replay had left in the write-protected pg_tblspc."""
+    cluster, primary = start(make_cluster)
+    os.chmod(os.path.join(primary.data, "pg_tblspc"), 0o700)
+    location = os.path.join(cluster.base, "spare")
+    os.mkdir(location)
+    shutil.chown(location, os.stat(primary.data).st_uid)
+    primary.sql(f"create tablespace spare location '{location}'")
+    backup(cluster, "--full")
+    primary.sql("drop tablespace spare", 60)
+    assert "all page checksums are valid" in backup(cluster, "drill").err
+
+
 @pytest.mark.parametrize("protected", [True, False])
 def test_restore_from_the_repository_spares_a_stopped_original(make_cluster, protected):
     """The copy replayed a later CREATE TABLESPACE into the original's directory. A replayed DROP TABLESPACE left its link."""

@@ -2,6 +2,7 @@
 import os
 import pathlib
 import shutil
+import signal
 import subprocess
 
 import psycopg
@@ -97,6 +98,7 @@ def test_the_repository_alone_returns_the_history_after_a_rollback(old):
     upgrade(cluster, *to(15))
     abandoned = backups.listed(cluster)["stanza"]
     cluster.primary().sql("insert into notes values ('abandoned')")
+    discarded_time = backups.now(cluster)
     (second,) = app(cluster, "rotate", "shop", "--yes")["roles"]
     assert "the backup is complete" in upgrade(cluster, "--rollback", "--confirm", cluster.name).err
     assert_only_valid(second, first)
@@ -105,6 +107,8 @@ def test_the_repository_alone_returns_the_history_after_a_rollback(old):
     assert_only_valid(third, second)
     assert {major(node) for node in cluster.nodes.values()} == {14}
     cluster.primary().sql("insert into notes values ('after')")
+    planned = cluster.run("restore", "--name", cluster.name, "--to", discarded_time, "--dry-run")
+    assert f"(select with --stanza): {abandoned}" in planned.err
     backups.backup(cluster)
     cluster.purge()
     with backups.Restored(cluster, "--repo", backups.repository(cluster), "--to", "latest", "--pg-bin-dir", programs(14)) as restored:
@@ -141,6 +145,27 @@ def test_an_in_place_restore_keeps_the_current_passwords(make_cluster):
     with psycopg.connect(cluster.pooled("template1").conninfo(), autocommit=True) as connection:
         connection.execute("alter database postgres allow_connections false")
     assert "earlier ones again: shop" in cluster.run(*restore, seconds=200).err
+
+
+def test_an_in_place_restore_refuses_after_a_concurrent_rotation(make_cluster):
+    """It made the replaced password valid again, and exited with 0."""
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    (first,) = app(cluster, "create", "shop")["roles"]
+    backups.enable(cluster)
+    restore = ("restore", "--name", cluster.name, "--to", "latest", "--in-place", "--confirm", cluster.name)
+    command = cluster.popen(*restore)
+    assert any("replaying WAL" in line for line in command.stderr)
+    command.send_signal(signal.SIGSTOP)
+    try:
+        (second,) = app(cluster, "rotate", "shop", "--yes")["roles"]
+    finally:
+        command.send_signal(signal.SIGCONT)
+    assert "a password was changed during the restore" in command.communicate(timeout=200)[1] and command.returncode == 3
+    assert_only_valid(second, first)
+    assert not list(pathlib.Path(cluster.primary().data + ".pgdba").glob("backup.staged*"))
+    cluster.run(*restore, seconds=200)
+    assert_only_valid(second, first)
 
 
 def test_a_restore_with_many_replication_origins(make_cluster):
