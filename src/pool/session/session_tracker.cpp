@@ -348,6 +348,7 @@ void SessionTracker::session_known(Server& server) {
   if (client == nullptr) {
     if (server.login) return use<ServerVerifier>().add_to_pool(server);
     leave_behind(server, pins);
+    if (server.being_canceled) return;  // CancelRequests::cancel_sent() recycles it
     return use<Assignment>().recycle(server);
   }
   remember_objects(*client, *query, pins);

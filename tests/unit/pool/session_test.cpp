@@ -29,6 +29,21 @@ TEST(PoolSession, is_the_clients_own) {
        1: D(a1) C(SELECT 1) Z(I)
        > a: D(a1) C(SELECT 1) Z(I)
       )x"},
+      {"a cancel request of a client that has left during the check does not hit the next client", R"x(
+       a: Q(set search_path = x)
+       > 1: Q(set search_path = x)
+       a! cancel
+       > 1! cancel
+       1: C(SET) Z(I)
+       > 1: ask(search_path)
+       > a: C(SET) Z(I)
+       a! gone
+       > a! closed
+       b: Q(select 2)
+       1: own(search_path,x) C(SELECT 1) Z(I)
+       1! cancelled
+       > 1: Q(RESET "search_path";) Q(select 2)
+      )x"},
       {"a role: as it is after a ROLLBACK; what is refused is said", R"x(
        a: Q(begin)
        > 1: Q(begin)
