@@ -13,12 +13,17 @@ namespace pgdba::ops {
 
 namespace {
 
-Outcome<void> check_movable(const BackupSite& site, const Origin& origin, const backup::RestoreOrder& order) {
+Outcome<void> check_cluster_state(const BackupSite& site) {
   if (auto allowed = refuse_during_upgrade(site.action->before); !allowed) return allowed;
   if (auto alone = refuse_with_second_site(site.action->before, "a restore would discard data on both"); !alone)
     return alone;
   if (site.action->before.pause)
     return give_up(Exit::refused, site.name() + " is paused", "pgdba cluster resume" + site.flag());
+  return {};
+}
+
+Outcome<void> check_movable(const BackupSite& site, const Origin& origin, const backup::RestoreOrder& order) {
+  if (auto allowed = check_cluster_state(site); !allowed) return allowed;
   const auto chosen = std::ranges::find(origin.catalog.stanza.backups, order.label, &backup::Backup::label);
   auto good =
       site.run_on_all(job("movable").set("bytes", chosen->size).set("postgres", origin.catalog.stanza.postgres));
@@ -35,8 +40,12 @@ wire::JsonValue patch_after(const BackupSite& site, const std::string& stanza, c
   return patch.set(wire::kBackupKey, plan.set("restored", id));
 }
 
-// The staged data has the settings and passwords from the time at which the restore began.
-Outcome<void> check_concurrent_changes(BackupSite& site, const MemberSight& source, const wire::JsonValue& staged) {
+// The staged data has the version, settings and passwords from the time at which the restore began.
+Outcome<void> check_concurrent_changes(BackupSite& site, const Origin& origin, const MemberSight& source,
+                                       const wire::JsonValue& staged) {
+  if (auto allowed = check_cluster_state(site); !allowed) return allowed;
+  if (auto same = site.run(source, job("movable").set("postgres", origin.catalog.stanza.postgres)); !same)
+    return tl::unexpected(same.error());
   if (const auto plan = site.plan; !site.read_config() || plan != site.plan)
     return give_up(Exit::refused,
                    "the backup settings were changed concurrently or could not be read; nothing was changed",
@@ -48,7 +57,9 @@ Outcome<void> check_concurrent_changes(BackupSite& site, const MemberSight& sour
     site.action->progress().warn(
         "could not read the current passwords; those from the start of the restore will be valid");
   } else if (now != before) {
-    return give_up(Exit::refused, "a password was changed during the restore, which would undo it; nothing was changed",
+    return give_up(Exit::refused,
+                   "an application was created or a password was changed during the restore, which would undo it; "
+                   "nothing was changed",
                    "the same command again");
   }
   return {};
@@ -111,7 +122,7 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
     return give_up(Exit::refused, "not confirmed; nothing was changed");
   }
   site.action->before = site.action->look_again(2s);
-  if (auto unchanged = check_concurrent_changes(site, source, *staged); !unchanged) {
+  if (auto unchanged = check_concurrent_changes(site, origin, source, *staged); !unchanged) {
     (void)site.run(source, job("discard"));
     return tl::unexpected(unchanged.error());
   }

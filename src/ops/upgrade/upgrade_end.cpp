@@ -93,6 +93,9 @@ Outcome<void> request_rollback(UpgradeSession& session) {
     return give_up(Exit::refused, "a rollback must be confirmed with the cluster name; nothing was changed",
                    "the same command with --confirm " + name);
   progress.restart_clock();
+  // A pause can have begun during the rehearsal or the prompt. The kept member would then not be promoted.
+  if (session.site.action->look_again(2s).pause)
+    return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
   if (const auto saved = session.site.run(*kept, job("save_passwords").set("id", record.id));
       !saved && !is_unsupported(saved.error()))
     return tl::unexpected(saved.error());

@@ -2,7 +2,6 @@
 import os
 import pathlib
 import shutil
-import signal
 import subprocess
 
 import psycopg
@@ -12,6 +11,7 @@ from harness import backups
 from harness.app_roles import app, query
 from harness.commands import manage
 from harness.pooler import running_postgres
+from harness.prompt import at_prompt
 from harness.upgrades import major, programs, script, to, upgrade
 from harness.waiting import wait_until
 
@@ -153,19 +153,38 @@ def test_an_in_place_restore_refuses_after_a_concurrent_rotation(make_cluster):
     cluster.up()
     (first,) = app(cluster, "create", "shop")["roles"]
     backups.enable(cluster)
-    restore = ("restore", "--name", cluster.name, "--to", "latest", "--in-place", "--confirm", cluster.name)
-    command = cluster.popen(*restore)
-    assert any("replaying WAL" in line for line in command.stderr)
-    command.send_signal(signal.SIGSTOP)
-    try:
+    restore = ("restore", "--to", "latest", "--in-place")
+    with at_prompt(cluster, *restore) as (command, confirm):
         (second,) = app(cluster, "rotate", "shop", "--yes")["roles"]
-    finally:
-        command.send_signal(signal.SIGCONT)
-    assert "a password was changed during the restore" in command.communicate(timeout=200)[1] and command.returncode == 3
+        confirm()
+        assert "a password was changed during the restore" in command.communicate(timeout=200)[1] and command.returncode == 3
     assert_only_valid(second, first)
     assert not list(pathlib.Path(cluster.primary().data + ".pgdba").glob("backup.staged*"))
-    cluster.run(*restore, seconds=200)
+    cluster.run(*restore, "--name", cluster.name, "--confirm", cluster.name, seconds=200)
     assert_only_valid(second, first)
+
+
+def test_an_in_place_restore_refuses_after_a_concurrent_upgrade(old):
+    """It returned the cluster to the old version, and exited with 0."""
+    cluster = old(14, nodes=1)
+    backups.enable(cluster)
+    backups.backup(cluster, "disable", "--yes")
+    with at_prompt(cluster, "restore", "--to", "latest", "--in-place") as (command, confirm):
+        upgrade(cluster, *to(15), "--without-backup")
+        confirm()
+        assert "the backup is from PostgreSQL 14" in command.communicate(timeout=200)[1] and command.returncode == 3
+    assert major(cluster.wait_healthy()) == 15
+
+
+def test_a_rollback_refuses_after_a_concurrent_pause(old):
+    """It stopped the new version, and the cluster had no primary until it was resumed."""
+    cluster = old(16)
+    upgrade(cluster, *to(18))
+    with at_prompt(cluster, "cluster", "upgrade", "--rollback", "--timeout", "20") as (command, confirm):
+        manage(cluster, "pause", "--yes")
+        confirm()
+        assert "the cluster is paused" in command.communicate(timeout=200)[1] and command.returncode == 3
+    assert major(cluster.primary()) == 18
 
 
 def test_a_restore_with_many_replication_origins(make_cluster):
