@@ -1,8 +1,6 @@
 #include "backup/job.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cstdio>
@@ -120,20 +118,6 @@ Result<void> Job::check_room(uint64_t bytes) const {
   if (available > needed) return {};
   return fail(Errc::denied, fmt::format("not enough disk space: {} is required in {}, which has {} free",
                                         human_bytes(needed), layout.state_dir, human_bytes(available)));
-}
-
-Result<void> Job::check_data_movable() const {
-  struct statx data {};
-  const bool known = ::statx(AT_FDCWD, layout.data_dir.c_str(), AT_SYMLINK_NOFOLLOW, STATX_TYPE, &data) == 0;
-  const bool fixed = known && (S_ISLNK(data.stx_mode) || (data.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0);
-  if (!fixed && ::access(os::folder_of(layout.data_dir).c_str(), W_OK) == 0) return {};
-  return fail(
-      Errc::denied,
-      fmt::format("{0} cannot be moved aside: it is a symbolic link or a mount point, or its parent directory is not "
-                  "writable. Stop this member's agent, set postgresql.data_dir to {1}/pgdata, and start the agent "
-                  "again after running as root: cd '{1}' && install -d -m 700 -o {2} pgdata && find . -mindepth 1 "
-                  "-maxdepth 1 ! -name pgdata ! -name lost+found -exec mv -t pgdata {{}} + && mv '{3}' pgdata.pgdba",
-                  layout.data_dir, os::real_path(layout.data_dir), runner.identity().user, layout.state_dir));
 }
 
 Result<void> Job::check_no_own_archive() const {

@@ -35,7 +35,6 @@ struct Job {
   // One job of this name at a time.
   [[nodiscard]] Result<os::FileLock> turn(const std::string& name, Duration timeout) const;
   [[nodiscard]] Result<void> check_room(uint64_t bytes) const;
-  [[nodiscard]] Result<void> check_data_movable() const;
   [[nodiscard]] Result<void> check_no_own_archive() const;  // such a setting would win over the cluster's
 };
 void say(const std::string& line);
@@ -51,8 +50,6 @@ int run_job(const JobTable& jobs);
 
 // job_setup.cpp
 Result<void> check_pgbackrest_supports(Job& job, const std::string& data_dir);
-// Creates the order's `new_stanza`, if it has one, so that this data can be archived from its first start.
-Result<void> make_new_stanza(Job& job, const std::string& data_dir);
 Result<Keys> find_keys(Job& job, const std::string& name);  // a member that lacks them reads them from another one
 Result<void> keep_repository(const Repository& repository);
 Answer examine_job(Job& job);    // whether this member can use the repository; changes nothing

@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include "backup/job.h"
+#include "backup/new_stanza.h"
 #include "backup/restore.h"
 #include "backup/role_passwords.h"
 #include "base/text.h"
@@ -30,7 +31,11 @@ std::string keep_service_roles(Job& job) {
 std::string password_digest(Job& job) {
   return read_password_statements(job, {job.login("superuser").user, job.login("replication").user,
                                         job.login("rewind").user, "pgdba_pooler", "pgdba_monitor"})
-      .map(net::sha256_hex)
+      .map([&](std::string statements) {
+        for (const char* role : {"superuser", "replication", "rewind"})
+          statements += job.login(role).password.reveal() + "\n";
+        return net::sha256_hex(statements);
+      })
       .value_or("");
 }
 
@@ -62,7 +67,7 @@ Answer movable_job(Job& job) {
                 fmt::format("a part of its data is stored in {}, where the restored data would overwrite it",
                             join(elsewhere, ", ")));
   if (auto good = job.check_no_own_archive(); !good) return answer_of(good);
-  if (auto good = job.check_data_movable(); !good) return answer_of(good);
+  if (auto good = pg::check_data_movable(layout); !good) return answer_of(good);
   if (const std::string wanted = job.order.text("postgres"); wanted != std::to_string(job.member.integer("postgres")))
     return fail(Errc::denied, fmt::format("the backup is from PostgreSQL {}, and this member runs {}", wanted,
                                           job.member.integer("postgres")));
@@ -88,7 +93,7 @@ Answer stage_job(Job& job) {
   if (!restored) return tl::unexpected(restored.error());
   if (!os::list_folder(order.data_dir + "/pg_tblspc").empty())
     return fail(Errc::denied, "the backup has tablespaces, for which an in-place restore has no directories");
-  auto done = make_new_stanza(job, order.data_dir);
+  auto done = create_new_stanza(job, kRestoreStanzaRecord, order.data_dir);
   // A member without pg_hba in its settings goes by this file.
   if (auto rules = os::read_file(job.layout.in_data("pg_hba.base.conf")); done && rules)
     done = os::write_atomic(order.data_dir + "/pg_hba.conf", *rules);
@@ -107,6 +112,7 @@ Answer password_digest_job(Job& job) {
 }
 
 Answer discard_job(Job& job) {
+  if (const auto removed = remove_unused_stanza(job, kRestoreStanzaRecord); !removed) say(removed.error().text);
   auto done = pg::discard_staged(job.layout);
   if (done) done = os::remove_tree(pg::restored_origin(job.layout));
   if (done && job.order.boolean("kept")) done = os::remove_tree(pg::kept_data(job.layout));

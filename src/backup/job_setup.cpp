@@ -49,15 +49,6 @@ Result<void> check_pgbackrest_supports(Job& job, const std::string& data_dir) {
           pg::data_dir_major(data_dir)));
 }
 
-Result<void> make_new_stanza(Job& job, const std::string& data_dir) {
-  const std::string stanza = job.order.text("new_stanza");
-  if (stanza.empty()) return {};
-  auto own = read_repository(job.work());
-  if (!own) return tl::unexpected(own.error());
-  own->plan.stanza = stanza;
-  return create_stanza(job.runner, *own, data_dir);
-}
-
 // By SQL as the superuser: that way between members is authenticated, and encrypted where the cluster has TLS.
 Result<Keys> find_keys(Job& job, const std::string& name) {
   if (!is_word(name))

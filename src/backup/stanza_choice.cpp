@@ -13,16 +13,19 @@ namespace {
 // A backup waits up to a minute for its last segment.
 constexpr Duration kArchivedWithBackup = 2min;
 
-// The time of a WAL file is its modification time, which a copy of the repository may not have preserved.
-bool has_copied_times(const StanzaContent& content) {
-  if (content.stanza.backups.empty()) return false;
-  const Backup& newest = content.stanza.backups.back();
-  const auto segment = content.archive.segments.find(newest.wal_stop);
-  return segment != content.archive.segments.end() && segment->second > newest.stop + kArchivedWithBackup;
-}
-
 WallTime last_backup_time(const StanzaContent& content) {
   return content.stanza.backups.empty() ? WallTime{} : content.stanza.backups.back().stop;
+}
+
+// The time of a WAL file is its modification time, which a copy of the repository may not have preserved. The last
+// segment of a backup was archived soon after that backup, and before a later backup in any stanza ended.
+bool has_copied_times(const StanzaContent& content, WallTime newest_backup_anywhere = {}) {
+  if (content.stanza.backups.empty()) return false;
+  const Backup& backup = content.stanza.backups.back();
+  const auto segment = content.archive.segments.find(backup.wal_stop);
+  if (segment == content.archive.segments.end()) return false;
+  return segment->second > backup.stop + kArchivedWithBackup ||
+         (backup.stop < newest_backup_anywhere && segment->second >= newest_backup_anywhere);
 }
 
 WallTime last_wal_time(const StanzaContent& content) {
@@ -38,9 +41,11 @@ std::string archive_directory(const Stanza& stanza) {
 }
 
 size_t newest_stanza(const std::vector<StanzaContent>& stanzas) {
-  const bool copied = std::ranges::any_of(stanzas, has_copied_times);
+  const WallTime newest_backup = last_backup_time(*std::ranges::max_element(stanzas, {}, last_backup_time));
+  const auto is_copied = [&](const StanzaContent& content) { return has_copied_times(content, newest_backup); };
+  const bool copied = std::ranges::any_of(stanzas, is_copied);
   const auto last_write = [&](const StanzaContent& content) {
-    const bool unreliable = content.stanza.backups.empty() ? copied : has_copied_times(content);
+    const bool unreliable = content.stanza.backups.empty() ? copied : is_copied(content);
     return std::pair(unreliable ? last_backup_time(content) : last_wal_time(content), last_backup_time(content));
   };
   return static_cast<size_t>(std::ranges::max_element(stanzas, {}, last_write) - stanzas.begin());

@@ -10,6 +10,7 @@
 #include "pg/config/own_files.h"
 #include "pg/config/trial_start.h"
 #include "pg/datadir/elsewhere.h"
+#include "pg/datadir/replacement.h"
 #include "upgrade/databases.h"
 #include "upgrade/pg_upgrade.h"
 #include "upgrade/transfer.h"
@@ -65,7 +66,7 @@ Result<pg::Install> find_new_programs(const Job& job) {
 
 Result<void> check_directories(Job& job, int major) {
   const pg::Layout& layout = job.layout;
-  if (auto movable = job.check_data_movable(); !movable) return movable;
+  if (auto movable = pg::check_data_movable(job.layout); !movable) return movable;
   if (const auto mounts = pg::mounted_below(layout.data_dir); !mounts.empty())
     return fail(Errc::denied,
                 mounts.front() + " is a mount point inside the data directory; replace it with a symbolic link");

@@ -1,6 +1,7 @@
 // The primary's part: the new cluster is created while clients are served, and filled after the shutdown.
 #include <fmt/format.h>
 
+#include "backup/new_stanza.h"
 #include "base/text.h"
 #include "os/durable.h"
 #include "pg/archive/archive.h"
@@ -10,7 +11,6 @@
 #include "upgrade/databases.h"
 #include "upgrade/manifest.h"
 #include "upgrade/pg_upgrade.h"
-#include "upgrade/stanza.h"
 
 namespace pgdba::upgrade {
 
@@ -81,7 +81,7 @@ Answer prepare_job(Job& job) {
     done = pg::find_install(job.order.text("bin_dir")).and_then([&](const pg::Install& install) {
       return create_new_cluster(job, install);
     });
-    if (done) done = create_upgrade_stanza(job);
+    if (done) done = backup::create_new_stanza(job, backup::kUpgradeStanzaRecord, Workspace(job.layout).new_data());
   }
   // Whatever is written now need not be written while clients wait.
   if (done)
@@ -104,6 +104,10 @@ Answer convert_job(Job& job) {
   if (done) done = work.seal(job.order.text("id"));
   if (done) done = write_manifest(work);
   return backup::answer_of(done);
+}
+
+Answer drop_stanza_job(Job& job) {
+  return backup::answer_of(backup::remove_unused_stanza(job, backup::kUpgradeStanzaRecord));
 }
 
 }  // namespace pgdba::upgrade

@@ -47,6 +47,7 @@ Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   wanted.secure_etcd = true;
   if (auto placed = place_new_cluster(context, wanted); !placed) return tl::unexpected(placed.error());
   const int major = static_cast<int>(parse_int(request.postgres).value_or(-1));
+  const bool has_own_programs = !wanted.pg_bin_dir.empty();
   for (const std::string& data_dir : request.neighbors) {
     const auto used = pg::selected_programs(pg::Layout::beside(data_dir), major);
     if (wanted.pg_bin_dir.empty() && used && os::is_folder(used->bin_dir)) wanted.pg_bin_dir = used->bin_dir;
@@ -68,6 +69,11 @@ Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   auto made = plan_up(context, wanted, *root, request.identity);
   if (!made) return tl::unexpected(made.error());
   if (!made->is_new) return name_is_taken(wanted.name);
+  if (made->cluster.pg_major != major && has_own_programs)
+    return give_up(Exit::failed,
+                   fmt::format("the backup is from PostgreSQL {}, but {} contains version {}", major, wanted.pg_bin_dir,
+                               made->cluster.pg_major),
+                   fmt::format("the same command with the --pg-bin-dir of PostgreSQL {}", major));
   if (const std::string& postgres = request.postgres; std::to_string(made->cluster.pg_major) != postgres)
     return give_up(Exit::failed,
                    fmt::format("the backup is from PostgreSQL {}, but only version {} was found", postgres,

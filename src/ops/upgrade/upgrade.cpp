@@ -106,6 +106,9 @@ Outcome<void> complete_upgrade(UpgradeSession& session) {
 bool continues_upgrade(const UpgradeSession& session) {
   const model::Upgrade& record = session.record;
   if (record.id.empty() || (!record.undecided() && !record.on_new_version())) return false;
+  // A record in a restored etcd may describe other data.
+  const MemberSight& member = session.site.any_member();
+  if (!record.open() && member.status && member.status->server_version.value_or(0) / 10000 == record.from) return false;
   if (session.options.to != 0) return session.options.to == record.to;
   return os::absolute(session.options.bin_dir) == record.members.at(record.source).bin_dir;
 }

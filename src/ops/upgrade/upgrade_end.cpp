@@ -111,7 +111,7 @@ Outcome<void> await_rollback_decision(UpgradeSession& session) {
         now.members, [&](const MemberSight& member) { return member.status && session.request(member.name, "state"); });
     return read && !record.open();
   };
-  session.progress().phase(fmt::format("stopping PostgreSQL {}", record.to));
+  if (record.open()) session.progress().phase(fmt::format("stopping PostgreSQL {}", record.to));
   if (!action.wait_until(decided, action.context.loop.after(from_seconds(session.options.timeout_s))))
     return give_up(Exit::timed_out, fmt::format("the cluster is down until {} completes the rollback", record.kept),
                    "start the members that are down, or cancel the rollback: pgdba cluster upgrade --finish");

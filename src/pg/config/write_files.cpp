@@ -171,6 +171,28 @@ std::optional<PgConfig> ha_config_in(std::string_view ha_conf) {
   return parsed;
 }
 
+// The message with which postgres refuses the first `count` parameters, or nothing if it accepts them.
+Task<Result<std::optional<std::string>>> ask_postgres(net::Loop& loop, const Install& install, const std::string& directory,
+                                                      const std::map<std::string, std::string>& parameters, size_t count,
+                                                      BootTime deadline) {
+  net::ProcessSpec spec;
+  spec.argv = {install.program("postgres"), "-D", directory, "-C", "port", "-c", "config_file=/dev/null"};
+  for (const auto& [name, value] : parameters) {
+    if (count-- == 0) break;
+    if (is_own_setting(name)) continue;
+    spec.argv.push_back("-c");
+    spec.argv.push_back(name + "=" + value);
+  }
+  spec.env = {{"LC_ALL", "C"}};
+  auto ran = co_await net::run_process(loop, std::move(spec), deadline);
+  if (!ran) co_return tl::unexpected(std::move(ran.error()).context("while checking parameters"));
+  if (ran->status.success()) co_return std::nullopt;
+  const std::string_view text = ran->output;
+  const size_t fatal = text.rfind("FATAL:");
+  const std::string_view message = trim(text.substr(fatal == std::string_view::npos ? 0 : fatal + 6));
+  co_return std::string(message.substr(0, message.find('\n')));
+}
+
 }  // namespace
 
 Result<PgConfig> read_on_disk(const Layout& layout) {
@@ -211,42 +233,37 @@ Task<Result<CheckedParameters>> check_parameters(net::Loop& loop, const Install&
       out.warnings.push_back(fmt::format("a parameter was left out: {} is not valid in a configuration file", log::quoted(name)));
     }
   }
-  for (size_t round = out.good.size() + 1; round > 0; --round) {
-    net::ProcessSpec spec;
-    spec.argv = {install.program("postgres"), "-D", folder, "-C", "port", "-c", "config_file=/dev/null"};
-    for (const auto& [name, value] : out.good) {
-      if (is_own_setting(name)) continue;
-      spec.argv.push_back("-c");
-      spec.argv.push_back(name + "=" + value);
+  for (;;) {
+    auto refusal = co_await ask_postgres(loop, install, folder, out.good, out.good.size(), deadline);
+    if (!refusal) co_return tl::unexpected(refusal.error());
+    if (!*refusal) co_return out;
+    std::string message = **refusal;
+    auto culprit = std::ranges::find_if(out.good, [&](const auto& parameter) {
+      return lower(message).find(fmt::format("parameter \"{}\"", lower(parameter.first))) != std::string::npos;
+    });
+    if (culprit == out.good.end()) {
+      // Some messages name no parameter. The shortest list that is refused ends with the cause.
+      size_t low = 0, high = out.good.size();
+      while (low < high) {
+        const size_t middle = (low + high) / 2;
+        refusal = co_await ask_postgres(loop, install, folder, out.good, middle, deadline);
+        if (!refusal) co_return tl::unexpected(refusal.error());
+        if (*refusal) {
+          high = middle;
+          message = **refusal;
+        } else {
+          low = middle + 1;
+        }
+      }
+      if (high == 0) {
+        out.warnings.push_back(fmt::format("the parameters could not be checked: {}", message));
+        co_return out;
+      }
+      culprit = std::next(out.good.begin(), static_cast<ptrdiff_t>(high) - 1);
     }
-    spec.env = {{"LC_ALL", "C"}};
-    auto ran = co_await net::run_process(loop, std::move(spec), deadline);
-    if (!ran) co_return tl::unexpected(std::move(ran.error()).context("while checking parameters"));
-    if (ran->status.success()) co_return out;
-    // FATAL:  unrecognized configuration parameter "x" / invalid value for parameter "x": "y" / … for parameter "x" …
-    std::string_view text = ran->output;
-    auto fatal = text.rfind("FATAL:");
-    std::string_view message = trim(text.substr(fatal == std::string_view::npos ? 0 : fatal + 6));
-    message = message.substr(0, message.find('\n'));
-    std::string culprit;
-    for (const auto& [name, value] : out.good) {
-      if (lower(message).find(fmt::format("parameter \"{}\"", lower(name))) != std::string::npos) culprit = name;
-    }
-    for (const auto& [name, value] : out.good) {
-      if (culprit.empty() && message.find(fmt::format("\"{}\"", name)) != std::string_view::npos) culprit = name;
-      if (culprit.empty() && (message.starts_with(fmt::format("{} must be", name)) ||
-                              message.find(fmt::format(" {} ", name)) != std::string_view::npos))
-        culprit = name;
-    }
-    if (culprit.empty()) {
-      // Not one parameter's fault as far as the message says: the start itself will tell.
-      out.warnings.push_back(fmt::format("the parameters could not be checked: {}", message));
-      co_return out;
-    }
-    out.warnings.push_back(fmt::format("parameter {} was left out: {}", culprit, message));
+    out.warnings.push_back(fmt::format("parameter {} was left out: {}", culprit->first, message));
     out.good.erase(culprit);
   }
-  co_return out;
 }
 
 }  // namespace pgdba::pg

@@ -1,11 +1,15 @@
 #include "pg/datadir/replacement.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include <filesystem>
 #include <vector>
 
 #include "os/durable.h"
+#include "os/identity.h"
 
 namespace pgdba::pg {
 
@@ -23,6 +27,8 @@ Result<void> keep_aside(const Layout& layout, const std::string& kept) {
   if (auto synced = os::fsync_folder(kept_data(layout)); !synced) return synced;
   // An agent that starts in between makes an empty data directory again.
   if (!os::target_exists(kept + "/data")) {
+    // A member that was down during the restore has not been checked.
+    if (auto movable = check_data_movable(layout); !movable) return movable;
     if (auto moved = os::rename_durably(layout.data_dir, kept + "/data"); !moved) return moved;
   }
   for (const std::string& name : os::list_folder(layout.state_dir)) {
@@ -36,6 +42,20 @@ Result<void> keep_aside(const Layout& layout, const std::string& kept) {
 }
 
 }  // namespace
+
+Result<void> check_data_movable(const Layout& layout) {
+  struct statx data {};
+  const bool known = ::statx(AT_FDCWD, layout.data_dir.c_str(), AT_SYMLINK_NOFOLLOW, STATX_TYPE, &data) == 0;
+  const bool fixed = known && (S_ISLNK(data.stx_mode) || (data.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0);
+  if (!fixed && ::access(os::folder_of(layout.data_dir).c_str(), W_OK) == 0) return {};
+  return fail(
+      Errc::denied,
+      fmt::format("{0} cannot be moved aside: it is a symbolic link or a mount point, or its parent directory is not "
+                  "writable. Stop this member's agent, set postgresql.data_dir to {1}/pgdata, and start the agent "
+                  "again after running as root: cd '{1}' && install -d -m 700 -o {2} pgdata && find . -mindepth 1 "
+                  "-maxdepth 1 ! -name pgdata ! -name lost+found -exec mv -t pgdata {{}} + && mv '{3}' pgdata.pgdba",
+                  layout.data_dir, os::real_path(layout.data_dir), os::current_identity().user, layout.state_dir));
+}
 
 Result<void> replace_data(const Layout& layout, const std::string& id, bool source) {
   // The marker file outlives the kept data, because an etcd restored from a snapshot may repeat the order.

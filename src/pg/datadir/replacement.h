@@ -23,6 +23,8 @@ inline std::string restored_origin(const Layout& layout) {
   return layout.in_state("backup.origin");
 }
 
+// denied: the data directory cannot be renamed within its file system. The message explains how to move it.
+Result<void> check_data_movable(const Layout& layout);
 // Afterwards the member is a new one: with the data staged under `id` if it is the `source`, else with none.
 Result<void> replace_data(const Layout& layout, const std::string& id, bool source);
 // Removes the data of a restore that was not confirmed.

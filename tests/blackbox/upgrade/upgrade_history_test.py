@@ -160,8 +160,23 @@ def test_an_in_place_restore_refuses_after_a_concurrent_rotation(make_cluster):
         assert "a password was changed during the restore" in command.communicate(timeout=200)[1] and command.returncode == 3
     assert_only_valid(second, first)
     assert not list(pathlib.Path(cluster.primary().data + ".pgdba").glob("backup.staged*"))
+    assert os.listdir(backups.repository(cluster) + "/backup") == [backups.listed(cluster)["stanza"]]
     cluster.run(*restore, "--name", cluster.name, "--confirm", cluster.name, seconds=200)
     assert_only_valid(second, first)
+
+
+def test_an_in_place_restore_refuses_after_a_concurrent_set_password(make_cluster):
+    """The restored data received the earlier password, and no replica could log in."""
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    backups.enable(cluster)
+    cluster.primary().sql("alter role replicator password 'Another-secret-123456'")
+    with at_prompt(cluster, "restore", "--to", "latest", "--in-place") as (command, confirm):
+        changing = cluster.popen("cluster", "set-password", "replicator", "--yes", stdin=subprocess.PIPE)
+        changing.communicate("Another-secret-123456\n", timeout=60)
+        assert changing.returncode == 0
+        confirm()
+        assert "a password was changed during the restore" in command.communicate(timeout=200)[1] and command.returncode == 3
 
 
 def test_an_in_place_restore_refuses_after_a_concurrent_upgrade(old):

@@ -30,5 +30,13 @@ TEST(StanzaChoice, UsesTheBackupsIfACopyHasLostTheTimes) {
   EXPECT_EQ(newest_stanza({stanza_with(4, {10, 10}), stanza_with(2, {11, 11}), stanza_with({}, {12})}), 0U);
 }
 
+TEST(StanzaChoice, DetectsACopyMadeSoonAfterTheBackups) {
+  StanzaContent discarded = stanza_with(1, {1}), current = stanza_with(1, {1});
+  current.stanza.backups.back().stop += 20s;
+  current.archive.segments["0"] += 30s;
+  discarded.archive.segments["0"] += 32s;
+  EXPECT_EQ(newest_stanza({discarded, current}), 1U);
+}
+
 }  // namespace
 }  // namespace pgdba::backup

@@ -159,5 +159,16 @@ TEST_F(Wal, ParametersThatPostgresRefusesAreLeftOut) {
   for (const std::string& warning : checked->warnings) std::cout << warning << "\n";
 }
 
+// The check ended at an error that named no parameter, and the unchecked ones then blocked every reload.
+TEST_F(Wal, AParameterIsLeftOutIfItsErrorDoesNotNameIt) {
+  const std::map<std::string, std::string> wanted{
+      {"a.mark", "1"}, {"default_with_oids", "on"}, {"work_mem", "8MB"}, {"zz_typo", "1"}};
+  const Install install = find_install(kBin).value();
+  const auto checked = net::run_blocking(
+      loop_, check_parameters(loop_, install, scratch_.path, wanted, loop_.after(10s)), loop_.after(11s));
+  ASSERT_TRUE(checked) << checked.error().text;
+  EXPECT_EQ(checked->good, (std::map<std::string, std::string>{{"a.mark", "1"}, {"work_mem", "8MB"}}));
+}
+
 }  // namespace
 }  // namespace pgdba::pg
