@@ -44,6 +44,9 @@ def ends_comparison(steps, direct, pooled):
         return bool(re.search("(?i)tablespace|libraries", str(step)))  # login-warnings
     if direct.events[-2:] == [("NoData",), ("ReadyForQuery", "E")] and errors(pooled, "current transaction is aborted"):
         return True  # extra-errors
+    if errors(direct, "^prepared statement .* does not exist") and errors(pooled, "current transaction is aborted") and \
+            direct.events[:-2] == pooled.events[:-2] and direct.events[-1:] == pooled.events[-1:] == [("ReadyForQuery", "E")]:
+        return True  # extra-errors
     if errors(direct, "bind message supplies") and [event[0] for event in direct.events] == [event[0] for event in pooled.events]:
         return True  # extra-errors
     return isinstance(step, Send) and (any(errors(pooled, pattern) > errors(direct, pattern) for pattern in PERMITTED_ERRORS.values())

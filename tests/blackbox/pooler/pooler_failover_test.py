@@ -324,7 +324,7 @@ class Primary:
 
 
 # Of what a program has there, this is tied to one server.
-TIED = re.compile("listen|temporary|cursor|lock|session", re.I)
+TIED = re.compile("listen|temporary|cursor|lock|session|state between transactions", re.I)
 
 
 def psycopg2_termination_message(cluster):
