@@ -51,6 +51,12 @@ JsonValue refusal_of(const Error& error) {
   return JsonValue().set("error", error.text).set("refused", error.code == Errc::denied);
 }
 
+constexpr Duration kOrderAppears = 30s;  // the write to etcd and its arrival through the watch
+
+bool removes_staged_data(std::string_view job) {
+  return job == "stage" || job == "discard";
+}
+
 std::string backup_job_summary(std::string_view job) {
   if (job == "examine") return "checking access to the backup repository";
   if (job == "mark") return "checking that all members share the backup repository";
@@ -253,8 +259,18 @@ void Backups::review_asked() {
 Task<JsonValue> Backups::begin(JsonValue order) {
   if (is_pending(replacement_.value, node_.settings().name))
     co_return refusal_of({Errc::denied, "an in-place restore is in progress"});
+  // The members stop once the replacement is ordered, so no job may remove the staged data while that happens.
+  if (removes_staged_data(order.text("job")) && loop_.now() < ordering_until_)
+    co_return refusal_of({Errc::denied, "an in-place restore is in progress"});
   if (order.text("job") == "replace") {
+    const auto conflicts = [](const auto& entry) {
+      return !entry.second.job->done() && removes_staged_data(entry.second.job->kind);
+    };
+    if (std::ranges::any_of(asked_, conflicts))
+      co_return refusal_of({Errc::denied, "another command is removing the restored data; nothing was changed"});
+    const BootTime earlier = std::exchange(ordering_until_, loop_.after(kOrderAppears));
     const auto ordered = co_await order_replacement(node_, local_.settings().layout, std::move(order), replacement_);
+    if (!ordered && ordered.error().code == Errc::denied) ordering_until_ = earlier;
     if (!ordered) co_return refusal_of(ordered.error());
     co_return JsonValue().set("result", true);
   }

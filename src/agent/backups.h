@@ -60,6 +60,7 @@ class Backups {
   std::string config_;
   std::optional<wire::BackupPlan> plan_;
   dcs::KeyValue replacement_;
+  BootTime ordering_until_{};  // an order of this member may exist that replacement_ does not show yet
   Duty settling_, serving_;
   struct Leading {
     Duty survey, backup;

@@ -71,9 +71,15 @@ Result<StanzaContent> find_stanza(Runner& runner, Repository repository, const s
   }
   if (std::ranges::all_of(stanzas, [](const StanzaContent& each) { return each.stanza.backups.empty(); }))
     return fail(Errc::denied, repository.plan.repo + " has no backup");
-  const size_t newest = newest_stanza(stanzas);
+  const std::optional<size_t> chosen = newest_stanza(stanzas);
   std::string others;
-  for (size_t i = 0; i < stanzas.size(); ++i) others += i == newest ? "" : "\n  " + describe(stanzas[i]);
+  for (size_t i = 0; i < stanzas.size(); ++i) others += i == chosen ? "" : "\n  " + describe(stanzas[i]);
+  if (!chosen)
+    return fail(Errc::denied,
+                "could not determine the current stanza, because the modification times in the "
+                "repository were changed, for example by a copy. Select one with --stanza:" +
+                    others);
+  const size_t newest = *chosen;
   if (stanzas[newest].stanza.backups.empty())
     return fail(Errc::denied,
                 fmt::format("the newest WAL is in stanza {}, which cannot be restored. To restore older data, "

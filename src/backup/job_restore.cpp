@@ -112,9 +112,13 @@ Answer password_digest_job(Job& job) {
 }
 
 Answer discard_job(Job& job) {
-  if (const auto removed = remove_unused_stanza(job, kRestoreStanzaRecord); !removed) say(removed.error().text);
+  const auto turn = job.turn("restore", 10s);
+  if (!turn) return tl::unexpected(turn.error());
+  // The data goes first, so that an interruption never leaves it without its stanza.
   auto done = pg::discard_staged(job.layout);
-  if (done) done = os::remove_tree(pg::restored_origin(job.layout));
+  if (!done) return answer_of(done);
+  if (const auto removed = remove_unused_stanza(job, kRestoreStanzaRecord); !removed) say(removed.error().text);
+  done = os::remove_tree(pg::restored_origin(job.layout));
   if (done && job.order.boolean("kept")) done = os::remove_tree(pg::kept_data(job.layout));
   return answer_of(done);
 }

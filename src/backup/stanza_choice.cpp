@@ -34,21 +34,35 @@ WallTime last_wal_time(const StanzaContent& content) {
   return last;
 }
 
+// A stanza becomes the current one when it is new, or when a rollback begins a timeline in it. A backup follows both.
+bool may_have_become_current(const StanzaContent& content) {
+  if (content.archive.segments.empty()) return false;
+  if (content.stanza.backups.empty()) return true;
+  const auto timeline_of = [](const std::string& segment) { return segment.substr(0, 8); };
+  return timeline_of(content.archive.segments.rbegin()->first) > timeline_of(content.stanza.backups.back().wal_stop);
+}
+
 }  // namespace
 
 std::string archive_directory(const Stanza& stanza) {
   return fmt::format("archive/{}/{}", stanza.name, stanza.archive_id);
 }
 
-size_t newest_stanza(const std::vector<StanzaContent>& stanzas) {
-  const WallTime newest_backup = last_backup_time(*std::ranges::max_element(stanzas, {}, last_backup_time));
-  const auto is_copied = [&](const StanzaContent& content) { return has_copied_times(content, newest_backup); };
-  const bool copied = std::ranges::any_of(stanzas, is_copied);
-  const auto last_write = [&](const StanzaContent& content) {
-    const bool unreliable = content.stanza.backups.empty() ? copied : is_copied(content);
-    return std::pair(unreliable ? last_backup_time(content) : last_wal_time(content), last_backup_time(content));
+std::optional<size_t> newest_stanza(const std::vector<StanzaContent>& stanzas) {
+  const auto newest_backup = std::ranges::max_element(stanzas, {}, last_backup_time);
+  const auto is_copied = [&](const StanzaContent& content) {
+    return has_copied_times(content, last_backup_time(*newest_backup));
   };
-  return static_cast<size_t>(std::ranges::max_element(stanzas, {}, last_write) - stanzas.begin());
+  if (std::ranges::none_of(stanzas, is_copied)) {
+    const auto last_write = [](const StanzaContent& content) {
+      return std::pair(last_wal_time(content), last_backup_time(content));
+    };
+    return std::ranges::max_element(stanzas, {}, last_write) - stanzas.begin();
+  }
+  for (const StanzaContent& other : stanzas) {
+    if (&other != &*newest_backup && may_have_become_current(other)) return std::nullopt;
+  }
+  return newest_backup - stanzas.begin();
 }
 
 std::string describe(const StanzaContent& content) {

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "model/postgres_settings.h"
 #include "net/log.h"
 #include "net/process.h"
 #include "os/durable.h"
@@ -171,6 +172,9 @@ std::optional<PgConfig> ha_config_in(std::string_view ha_conf) {
   return parsed;
 }
 
+constexpr size_t kLongestArgument = 130'000;  // Linux passes at most 128 kB in one argument of a program
+constexpr int kMostSingleRefusals = 20;
+
 // The message with which postgres refuses the first `count` parameters, or nothing if it accepts them.
 Task<Result<std::optional<std::string>>> ask_postgres(net::Loop& loop, const Install& install, const std::string& directory,
                                                       const std::map<std::string, std::string>& parameters, size_t count,
@@ -227,13 +231,15 @@ Task<Result<CheckedParameters>> check_parameters(net::Loop& loop, const Install&
   for (auto& [name, value] : parameters) {
     const std::string folded = lower(name);
     const bool directive = folded == "include" || folded == "include_dir" || folded == "include_if_exists";
-    if (is_valid_in_file(name, value) && !directive) {
+    if (name.size() + value.size() > kLongestArgument) {
+      out.warnings.push_back(fmt::format("a parameter was left out: {} is longer than {} bytes", log::quoted(name.substr(0, 100)), kLongestArgument));
+    } else if (is_valid_in_file(name, value) && !directive) {
       out.good.emplace(name, std::move(value));
     } else {
       out.warnings.push_back(fmt::format("a parameter was left out: {} is not valid in a configuration file", log::quoted(name)));
     }
   }
-  for (;;) {
+  for (int refusals = 0;;) {
     auto refusal = co_await ask_postgres(loop, install, folder, out.good, out.good.size(), deadline);
     if (!refusal) co_return tl::unexpected(refusal.error());
     if (!*refusal) co_return out;
@@ -263,6 +269,12 @@ Task<Result<CheckedParameters>> check_parameters(net::Loop& loop, const Install&
     }
     out.warnings.push_back(fmt::format("parameter {} was left out: {}", culprit->first, message));
     out.good.erase(culprit);
+    if (++refusals != kMostSingleRefusals) continue;
+    // One run for each of hundreds of unknown names would exceed the deadline.
+    const size_t unknown = std::erase_if(out.good, [](const auto& parameter) {
+      return parameter.first.find('.') == std::string::npos && !model::is_postgres_setting(lower(parameter.first));
+    });
+    if (unknown != 0) out.warnings.push_back(fmt::format("{} more parameters with unknown names were left out", unknown));
   }
 }
 

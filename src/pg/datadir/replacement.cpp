@@ -50,11 +50,13 @@ Result<void> check_data_movable(const Layout& layout) {
   if (!fixed && ::access(os::folder_of(layout.data_dir).c_str(), W_OK) == 0) return {};
   return fail(
       Errc::denied,
-      fmt::format("{0} cannot be moved aside: it is a symbolic link or a mount point, or its parent directory is not "
-                  "writable. Stop this member's agent, set postgresql.data_dir to {1}/pgdata, and start the agent "
-                  "again after running as root: cd '{1}' && install -d -m 700 -o {2} pgdata && find . -mindepth 1 "
-                  "-maxdepth 1 ! -name pgdata ! -name lost+found -exec mv -t pgdata {{}} + && mv '{3}' pgdata.pgdba",
-                  layout.data_dir, os::real_path(layout.data_dir), os::current_identity().user, layout.state_dir));
+      fmt::format(
+          "{0} cannot be moved aside: it is a symbolic link or a mount point, or its parent directory is not "
+          "writable. Stop this member's agent, set postgresql.data_dir to {1}/pgdata, and start the agent "
+          "again after running as root: cd '{1}' && install -d -m 700 -o {2} pgdata && find . -mindepth 1 "
+          "-maxdepth 1 ! -name pgdata ! -name lost+found -exec mv -t pgdata {{}} + && mv '{3}' pgdata.pgdba"
+          "\nIn a cluster of `pgdba up`, which keeps its own data_dir, put the directory itself at {0} instead.",
+          layout.data_dir, os::real_path(layout.data_dir), os::current_identity().user, layout.state_dir));
 }
 
 Result<void> replace_data(const Layout& layout, const std::string& id, bool source) {

@@ -1,4 +1,5 @@
 """Which data, backups and passwords are current after an upgrade, a rollback or an in-place restore."""
+import fcntl
 import os
 import pathlib
 import shutil
@@ -177,6 +178,25 @@ def test_an_in_place_restore_refuses_after_a_concurrent_set_password(make_cluste
         assert changing.returncode == 0
         confirm()
         assert "a password was changed during the restore" in command.communicate(timeout=200)[1] and command.returncode == 3
+
+
+def test_an_in_place_restore_refuses_during_a_concurrent_discard(make_cluster):
+    """The members stopped for a restore whose data was then deleted."""
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    backups.enable(cluster)
+    staged = pathlib.Path(cluster.primary().data + ".pgdba")
+    with at_prompt(cluster, "restore", "--to", "latest", "--in-place") as (command, confirm):
+        with open(staged / "backup" / "restore.lock", "r+") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)  # delays the job of --discard-old
+            discarding = cluster.popen("restore", "--discard-old", "--yes")
+            next(line for line in discarding.stderr if "waiting for another restore" in line)
+        confirm()
+        command.communicate(timeout=200)
+    discarding.communicate(timeout=60)
+    assert (command.returncode, discarding.returncode) == (3, 0) and not list(staged.glob("backup.staged*"))
+    cluster.wait_healthy()
+    backups.backup(cluster)
 
 
 def test_an_in_place_restore_refuses_after_a_concurrent_upgrade(old):

@@ -9,11 +9,12 @@ namespace {
 StanzaContent stanza_with(std::optional<int> backup_at, const std::vector<int>& segments_at) {
   StanzaContent out;
   for (const int hour : segments_at)
-    out.archive.segments[std::to_string(out.archive.segments.size())] = WallTime{} + std::chrono::hours(hour);
+    out.archive.segments["00000001" + std::to_string(out.archive.segments.size())] =
+        WallTime{} + std::chrono::hours(hour);
   if (backup_at) {
     Backup& backup = out.stanza.backups.emplace_back();
     backup.stop = WallTime{} + std::chrono::hours(*backup_at);
-    backup.wal_stop = "0";
+    backup.wal_stop = "000000010";
   }
   return out;
 }
@@ -27,14 +28,22 @@ TEST(StanzaChoice, ConsidersWalWithoutABackupButNotAnEmptyStanza) {
 }
 
 TEST(StanzaChoice, UsesTheBackupsIfACopyHasLostTheTimes) {
-  EXPECT_EQ(newest_stanza({stanza_with(4, {10, 10}), stanza_with(2, {11, 11}), stanza_with({}, {12})}), 0U);
+  EXPECT_EQ(newest_stanza({stanza_with(4, {10, 10}), stanza_with(2, {11, 11}), stanza_with({}, {})}), 0U);
+}
+
+// The command was killed before its final backup, and the copy returned the discarded history.
+TEST(StanzaChoice, DoesNotGuessInACopyIfAnotherStanzaMayHaveBecomeCurrent) {
+  EXPECT_EQ(newest_stanza({stanza_with(4, {10, 10}), stanza_with({}, {10})}), std::nullopt);
+  StanzaContent rolled_back = stanza_with(2, {10});
+  rolled_back.archive.segments["000000021"] = WallTime{} + 10h;
+  EXPECT_EQ(newest_stanza({stanza_with(4, {10, 10}), rolled_back}), std::nullopt);
 }
 
 TEST(StanzaChoice, DetectsACopyMadeSoonAfterTheBackups) {
   StanzaContent discarded = stanza_with(1, {1}), current = stanza_with(1, {1});
   current.stanza.backups.back().stop += 20s;
-  current.archive.segments["0"] += 30s;
-  discarded.archive.segments["0"] += 32s;
+  current.archive.segments["000000010"] += 30s;
+  discarded.archive.segments["000000010"] += 32s;
   EXPECT_EQ(newest_stanza({discarded, current}), 1U);
 }
 

@@ -159,6 +159,17 @@ TEST_F(Wal, ParametersThatPostgresRefusesAreLeftOut) {
   for (const std::string& warning : checked->warnings) std::cout << warning << "\n";
 }
 
+// The check itself failed, so no later change of a parameter took effect.
+TEST_F(Wal, AHugeValueAndManyUnknownNamesAreLeftOut) {
+  std::map<std::string, std::string> wanted{{"a.big", std::string(140'000, 'x')}, {"work_mem", "8MB"}};
+  for (int i = 0; i < 5000; ++i) wanted["unknown_" + std::to_string(i)] = "1";
+  const Install install = find_install(kBin).value();
+  const auto checked = net::run_blocking(
+      loop_, check_parameters(loop_, install, scratch_.path, wanted, loop_.after(60s)), loop_.after(61s));
+  ASSERT_TRUE(checked) << checked.error().text;
+  EXPECT_EQ(checked->good, (std::map<std::string, std::string>{{"work_mem", "8MB"}}));
+}
+
 // The check ended at an error that named no parameter, and the unchecked ones then blocked every reload.
 TEST_F(Wal, AParameterIsLeftOutIfItsErrorDoesNotNameIt) {
   const std::map<std::string, std::string> wanted{
