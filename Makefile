@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := build
-.PHONY: help build program up package install uninstall test test-full test-sim test-faults test-pooler test-servers test-released test-upgrade \
+.PHONY: help build program up package dist install uninstall test test-full test-sim test-faults test-pooler test-servers test-released test-upgrade \
   test-docker test-sanitize lint long long-status check check-all peers compose-test compose-bench soak bench bench-limits format clean
 
 JOBS ?= $(shell nproc)
@@ -25,10 +25,14 @@ program: ## Builds only bin/pgdba
 	@tools/build release
 
 up: program ## Builds bin/pgdba, then starts a three-node cluster on this machine (ARGS="--nodes 5 …" goes to pgdba up)
-	@bin/pgdba up $(ARGS)
+	@. tools/environment; bin/pgdba up $(ARGS)
 
 package: program ## Builds a Debian package for this machine's release: build/pgdba_….deb
 	@tools/package deb
+
+dist: ## Builds archives, .deb and .rpm packages for any current Linux on x86-64 and ARM64: build/dist (needs Debian 12)
+	@tools/setup dist
+	@tools/dist $(ARGS)
 
 # Builds only what is not there: `sudo make install` after `make` leaves no file of root's in build/.
 install: ## Installs the built files under PREFIX (/usr/local), prefixed with DESTDIR
@@ -39,7 +43,7 @@ uninstall: ## Removes the installed files; keeps clusters and their data
 	@tools/package remove "$(PREFIX)" "$(DESTDIR)"
 
 # The runner needs Python, which `tools/setup test` installs. It installs the packages of further suites itself.
-RUN_SUITES = tools/setup test && JOBS=$(JOBS) tools/test
+RUN_SUITES = tools/setup test && . tools/environment && JOBS=$(JOBS) "$$PGDBA_PYTHON" tools/test
 
 test: ## Unit tests, the simulator, and the main features on real PostgreSQL and etcd; needs no root, Docker or network
 	@$(RUN_SUITES) quick
@@ -78,7 +82,7 @@ long: ## Everything that is too slow for CI; takes hours, and skips the parts th
 	@$(RUN_SUITES) long
 
 long-status: ## The last result, commit and time of each part of the targets long and check-all
-	@/usr/bin/python3 tools/test long-status
+	@. tools/environment; "$$PGDBA_PYTHON" tools/test long-status
 
 long-%: ## One part of the target long; the target long-status lists the names
 	@$(RUN_SUITES) $@

@@ -1,17 +1,33 @@
-# Debian packages, found the ordinary way; tools/setup installs them.
+# tools/setup installs these libraries. A portable build uses fmt and spdlog as header-only libraries, because Debian has no static ones.
+option(PGDBA_PORTABLE "Link every library statically except glibc, libgcc_s, OpenSSL and libpq" OFF)
+
 find_package(OpenSSL REQUIRED COMPONENTS Crypto SSL)
-find_package(Boost 1.81 REQUIRED COMPONENTS json)
-find_package(yaml-cpp REQUIRED)
-if(NOT TARGET yaml-cpp)  # Debian 13's yaml-cpp 0.8 exports a name of its own
-  add_library(yaml-cpp ALIAS yaml-cpp::yaml-cpp)
-endif()
 find_package(fmt REQUIRED)
 find_package(tl-expected REQUIRED)
-find_package(PkgConfig REQUIRED)
-pkg_check_modules(libidn REQUIRED IMPORTED_TARGET libidn)
 if(NOT PGDBA_PURE_ONLY)
   find_package(Threads REQUIRED)
   find_package(PostgreSQL REQUIRED)
   find_package(spdlog REQUIRED)
   find_package(CLI11 REQUIRED)
 endif()
+
+add_library(pgdba_fmt INTERFACE)
+add_library(pgdba_spdlog INTERFACE)
+if(PGDBA_PORTABLE)
+  set(Boost_USE_STATIC_LIBS ON)
+  find_library(PGDBA_UTF8PROC libutf8proc.a REQUIRED)
+  find_library(PGDBA_YAML libyaml-cpp.a REQUIRED)
+  target_link_libraries(pgdba_fmt INTERFACE fmt::fmt-header-only)
+  target_compile_definitions(pgdba_spdlog INTERFACE SPDLOG_FMT_EXTERNAL)  # its header-only target would link libfmt
+  set(CMAKE_SKIP_RPATH ON)
+  add_link_options(-static-libstdc++ LINKER:-z,relro,-z,now)
+  if(CMAKE_SYSTEM_PROCESSOR STREQUAL "aarch64")
+    add_link_options(LINKER:-z,max-page-size=65536)  # some kernels use pages of 64 kB
+  endif()
+else()
+  find_library(PGDBA_UTF8PROC utf8proc REQUIRED)
+  find_library(PGDBA_YAML yaml-cpp REQUIRED)
+  target_link_libraries(pgdba_fmt INTERFACE fmt::fmt)
+  target_link_libraries(pgdba_spdlog INTERFACE spdlog::spdlog)
+endif()
+find_package(Boost 1.81 REQUIRED CONFIG COMPONENTS json)

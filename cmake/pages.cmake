@@ -1,9 +1,9 @@
-# Run as a script: writes the files of the agent's page into a C++ source. -DFOLDER, -DLIBRARY (more files), -DOUT. Raw literals, so that
+# Run as a script: writes the files of the agent's page into a C++ source. -DFOLDER, -DOUT. Raw literals, so that
 # neither a shell's tools nor Python have to be there.
 file(GLOB FILES ${FOLDER}/*)
 set(text "// Made by cmake/pages.cmake.\n#include <array>\n#include \"agent/ui/site.h\"\n\nnamespace pgdba::agent::ui {\n\n")
 set(rows "")
-foreach(path IN LISTS FILES LIBRARY)
+foreach(path IN LISTS FILES)
   get_filename_component(file ${path} NAME)
   file(READ ${path} content)
   string(APPEND rows "  Page{\"${file}\", R\"page(${content})page\"},\n")

@@ -5,13 +5,16 @@ set(PGDBA_TEST_DATA ${CMAKE_CURRENT_SOURCE_DIR})
 
 foreach(folder base model wire conf ha pool doctor guardian os net dcs pg agent pooler backup client deploy ops cli sim)
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS unit/${folder}/*.cpp)
+  if(DEFINED ENV{PGDBA_CONDA})  # see runner/conda.py
+    list(FILTER sources EXCLUDE REGEX "/call_finder_test.cpp$")
+  endif()
   if(sources AND TARGET pgdba_${folder})
     add_executable(unit_${folder} ${sources})
     target_link_libraries(unit_${folder} PRIVATE pgdba_${folder} GTest::gtest GTest::gtest_main)
     if(folder STREQUAL "pg")  # its servers run under the real guardian
       target_link_libraries(unit_${folder} PRIVATE pgdba_guardian)
     endif()
-    if(folder STREQUAL "pool")  # PostgreSQL's parser is the oracle for the SQL scanner
+    if(folder STREQUAL "pool" AND NOT DEFINED ENV{PGDBA_CONDA})  # PostgreSQL's parser is the oracle for the SQL scanner
       find_library(PG_QUERY_LIBRARY pg_query REQUIRED)
       find_file(PG_QUERY_PROTO pg_query/pg_query.proto REQUIRED)
       target_link_libraries(unit_${folder} PRIVATE ${PG_QUERY_LIBRARY})
@@ -47,7 +50,7 @@ add_test(NAME names COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/names_test.py ${
 add_test(NAME states COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/states_test.py ${PROJECT_SOURCE_DIR})
 
 # What wire/ writes, read by the code of Debian's Patroni.
-if(TARGET pgdba_wire)
+if(TARGET pgdba_wire AND NOT DEFINED ENV{PGDBA_CONDA})
   add_executable(wire_samples peers/wire_samples.cpp)
   target_link_libraries(wire_samples PRIVATE pgdba_wire)
   add_test(NAME patroni_reads_ours COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/peers/patroni_reads_ours.py $<TARGET_FILE:wire_samples>)

@@ -7,8 +7,8 @@ ARG BASE_IMAGE=debian:trixie-slim
 ARG PGDBA_BINARY=compiled
 
 FROM ${BASE_IMAGE} AS compiled
-RUN apt-get update && apt-get install -y --no-install-recommends g++ cmake ninja-build make pkg-config libboost-json-dev libssl-dev \
-      libidn-dev libpq-dev libyaml-cpp-dev libcli11-dev libfmt-dev libspdlog-dev libexpected-dev node-d3-shape && rm -rf /var/lib/apt/lists/*
+RUN apt-get update && apt-get install -y --no-install-recommends g++ cmake ninja-build make libboost-json-dev libssl-dev \
+      libutf8proc-dev libpq-dev libyaml-cpp-dev libcli11-dev libfmt-dev libspdlog-dev libexpected-dev && rm -rf /var/lib/apt/lists/*
 COPY CMakeLists.txt CMakePresets.json /src/
 COPY cmake /src/cmake
 COPY src /src/src
@@ -27,7 +27,7 @@ ARG PG_MAJOR=17
 # A second version, for `pgdba cluster upgrade`.
 ARG PG_NEXT=
 # What the program links; another BASE_IMAGE has other names.
-ARG LIBRARIES="libboost-json1.83.0 libfmt10 libspdlog1.15 libyaml-cpp0.8 libidn12 libpq5"
+ARG LIBRARIES="libboost-json1.83.0 libfmt10 libspdlog1.15 libyaml-cpp0.8 libutf8proc3 libpq5"
 # No cluster of Debian's; the compiler behind PostgreSQL's JIT would be half of the image, and JIT is off without it.
 RUN groupadd -r -g 999 postgres && useradd -r -u 999 -g postgres -d /var/lib/postgresql -s /bin/bash postgres \
  && mkdir -p /etc/postgresql-common && echo 'create_main_cluster = false' > /etc/postgresql-common/createcluster.conf \

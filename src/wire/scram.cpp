@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
-#include <stringprep.h>
 
 #include <algorithm>
 #include <vector>
@@ -29,22 +28,6 @@ std::string_view cut(std::string_view& text, char separator) {
   return part;
 }
 
-constexpr size_t kMostGrowth = 11;  // an Arabic ligature of 3 bytes stands for 18 letters
-
-// The standard normalizes, then looks for what is prohibited. PostgreSQL and libpq look first, and so do we.
-std::vector<Stringprep_profile> saslprep_of_postgresql() {
-  std::vector<Stringprep_profile> steps;
-  Stringprep_profile last{};
-  const Stringprep_profile* step = stringprep_saslprep;
-  for (; step->operation != 0; ++step) {
-    if (step->operation == STRINGPREP_NFKC) last = *step;
-    else steps.push_back(*step);
-  }
-  steps.push_back(last);
-  steps.push_back(*step);
-  return steps;
-}
-
 bool has(std::span<const std::string_view> list, std::string_view word) {
   return std::find(list.begin(), list.end(), word) != list.end();
 }
@@ -67,20 +50,6 @@ Result<ScramVerifier> parse_scram_verifier(std::string_view text) {
   auto server_key = scram::decode_key(text);
   if (!iterations || !salt || !stored_key || !server_key) return bad_verifier();
   return ScramVerifier{{std::move(*salt), *iterations}, *stored_key, *server_key};
-}
-
-std::string normalize_password(std::string_view password) {
-  const bool ascii = std::all_of(password.begin(), password.end(), [](char c) { return static_cast<unsigned char>(c) < 0x80; });
-  std::string plain(password);
-  if (ascii || password.size() > kMaxPreparedPassword || password.find('\0') != std::string_view::npos) return plain;
-  static const std::vector<Stringprep_profile> steps = saslprep_of_postgresql();
-  std::string normal = plain;
-  normal.resize(plain.size() * kMostGrowth + 1);
-  const int problem = stringprep(normal.data(), normal.size(), STRINGPREP_NO_UNASSIGNED, steps.data());
-  // Nothing but soft hyphens would be an empty password.
-  if (problem != STRINGPREP_OK || normal.front() == '\0') return plain;
-  normal.resize(normal.find('\0'));
-  return normal;
 }
 
 Result<ScramKeys> scram_keys(std::string_view password, const ScramChallenge& challenge) {

@@ -8,7 +8,7 @@ import signal
 import subprocess
 import sys
 
-from . import machine, parts, stages
+from . import conda, machine, parts, stages
 from .session import Session
 from .suites import GROUPS, PARTS, SUITES, family
 
@@ -53,6 +53,8 @@ def run(session: Session, arguments: list[str]) -> None:
             session.leave_out(name, reason)
     if not names and not session.failed():
         session.fail("no suite can run on this machine")
+    for test, reason in conda.left_out().items():
+        session.leave_out(test, reason)
     run_together(session, [name for name in names if name not in PARTS])
     for name in filter(PARTS.__contains__, names):
         parts.run(session, name, again=name in arguments)

@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from . import conda
 from .results import UNFINISHED, Result
 from .schedules import ScheduleError, Schedules
 
@@ -34,7 +35,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if suites := config.getoption("suite"):
         schedules = Schedules()
         try:
-            items[:] = [item for item in items if schedules.suite_of(item.nodeid) in suites]
+            items[:] = [item for item in items if schedules.suite_of(item.nodeid) in suites and item.nodeid not in conda.left_out()]
         except ScheduleError as error:
             raise pytest.UsageError(str(error)) from None
 

@@ -83,9 +83,9 @@ REGULAR = {
 LONG_OBSTACLES = {
     **dict.fromkeys(("long-copies", "long-healing", "long-package", "long-progress", "long-released", "long-servers", "long-stress", "long-timeouts"),
                     machine.lacks_root),
-    **dict.fromkeys(("long-life", "long-upgrade"), lacks_root_or_micromamba),
+    **dict.fromkeys(("long-conda", "long-dist", "long-life", "long-upgrade"), lacks_root_or_micromamba),
 }
-LONG_WITH_MANUAL = ("long-backup", "long-docker", "long-matrix", "long-monitoring", "long-package", "long-servers", "long-upgrade")
+LONG_WITH_MANUAL = ("long-backup", "long-dist", "long-docker", "long-matrix", "long-monitoring", "long-package", "long-servers", "long-upgrade")
 LONG_COMPILATIONS = ["src", "sim fuzz tests"]
 LONG_SIMULATIONS = [
     [simulation("14,000 more simulator seeds", "--first 1001 --seeds 14000")],

@@ -7,11 +7,11 @@ import re
 import shutil
 import subprocess
 import sys
-import tempfile
 
 import pytest
 
 from harness.cluster import PROGRAM, fresh_folder
+from harness.fresh_debian import POLICY, RECORDS, FreshDebian
 from harness.manual import manual
 from harness.packages import TOOL, build_package, run
 from harness.tree import ROOT
@@ -158,10 +158,6 @@ def test_removal_leaves_data_and_says_where(installed, folder):
     assert not [path for path in copy.rglob("*") if not path.is_dir()], "something of the program is left"
 
 
-# Fresh systems. The recording policy-rc.d is what their owner has, and allows everything.
-
-RECORDS = "#!/bin/sh\necho \"$*\" >> /var/log/asked\nexit 0\n"
-POLICY = "usr/sbin/policy-rc.d"
 # An ordinary user's session, and root's, on PostgreSQL's and etcd's usual ports.
 SESSION = """
 pgdba up
@@ -172,47 +168,6 @@ test "$(psql "$PGDBA_POOLER_URL" -Atc 'select answer from t')" = 42
 pgdba status --check
 pgdba down --purge --yes
 """
-
-
-class FreshDebian:
-    """A system without PostgreSQL, etcd, compiler or libraries; what runs in it has processes and a network of its own."""
-
-    def __init__(self, release, scratch):
-        self.release, self.environment = release, {**os.environ, "PGDBA_TREES": str(scratch)}
-        self.root = pathlib.Path(run(ROOT / "tools" / "debian-tree", release, "--packages", "passwd", seconds=1500, env=self.environment).strip())
-        # What the tree's own maker put there must not do the package's work for it.
-        shutil.rmtree(self.root / "etc" / "postgresql-common")
-        (self.root / POLICY).write_text(RECORDS)
-        self.run("apt-get", "update", online=True)
-
-    def run(self, *words, online=False, seconds=900):
-        apart = ["unshare", "--pid", "--fork", "--kill-child", *([] if online else ["--net"])]
-        begin = "exec \"$@\"" if online else "ip link set lo up; exec \"$@\""
-        return run(*apart, "sh", "-ec", begin, "sh", ROOT / "tools" / "debian-tree", "run", self.release, "--", *words, seconds=seconds, env=self.environment)
-
-    def apt(self, *words):
-        return self.run("env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "-y", "--no-install-recommends", *words, online=True)
-
-    def asked(self):
-        log = self.root / "var" / "log" / "asked"
-        return log.read_text() if log.exists() else ""
-
-    def services(self):
-        """What starts at boot, clusters of Debian's, and the owner's own settings."""
-        links = sorted(path.name for path in (self.root / "etc").glob("rc[2-5].d/S*")) + \
-            sorted(str(path) for path in (self.root / "etc" / "systemd" / "system").glob("*.wants/*"))
-        clusters = sorted(path.name for path in (self.root / "etc" / "postgresql").glob("*/*"))
-        settings = sorted(path.read_text() for path in (self.root / "etc" / "postgresql-common" / "createcluster.d").glob("*"))
-        return links, clusters, settings, (self.root / POLICY).read_text(), sorted((self.root / POLICY).parent.glob("policy-rc.d*"))
-
-
-@pytest.fixture
-def disk_directory():
-    """For Debian trees and Docker's storage, which are too large for tmpfs and need device files."""
-    path = tempfile.mkdtemp(prefix="pg", dir="/tmp")
-    os.chmod(path, 0o755)
-    yield path
-    shutil.rmtree(path, ignore_errors=True)
 
 
 @pytest.mark.timeout(7200)

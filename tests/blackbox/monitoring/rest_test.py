@@ -164,8 +164,7 @@ def test_the_page_loads_nothing_from_elsewhere(cluster):
             text = answer.read().decode()
             policy = answer.headers["Content-Security-Policy"]
         assert "default-src 'none'" in policy and "script-src 'self'" in policy and "unsafe" not in policy
-        code = re.sub(r"// https://d3js\.org/\S+ v\S+ Copyright .*", "", text)  # the chart library's credit
-        assert not [url for url in re.findall(r"https?://[\w./]+", code) if "www.w3.org" not in url]
+        assert not [url for url in re.findall(r"https?://[\w./]+", text) if "www.w3.org" not in url]
         size += len(text.encode())
         found = re.findall(r'(?:src|href)="(.*?)"', text) if name == "ui" else ["ui/" + part for part in re.findall(r"from '\./(.*?)'", text)]
         wanted += [part for part in found if part not in wanted]

@@ -228,7 +228,7 @@ TEST(Access, pages_of_other_sites_change_nothing) {
 TEST(Page, is_complete_and_small) {
   size_t size = 0;
   for (const char* name : {"index.html", "style.css", "main.js", "picture.js", "curves.js", "film.js", "orders.js",
-                           "words.js", "icon.svg", "parts.js", "d3-path.min.js", "d3-shape.min.js"}) {
+                           "words.js", "icon.svg", "parts.js"}) {
     const Page* page = find_page(name);
     ASSERT_NE(page, nullptr) << name;
     EXPECT_FALSE(page->text.empty()) << name;

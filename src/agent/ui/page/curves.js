@@ -1,4 +1,4 @@
-// Transactions and lag over time, one line a member, drawn by d3-shape. Kept in the page from the moment it was opened.
+// Transactions and lag over time, one line a member. Kept in the page from the moment it was opened.
 import { bytes, make, say, seconds } from './words.js';
 
 const SPAN = 300000, LEAST_SPAN = 60000, HEIGHT = 124, TOP = 22, BOTTOM = HEIGHT - 20;
@@ -36,22 +36,34 @@ export function keep(picture) {
   }
 }
 
+// The runs of points that have this value. A gap between runs is left empty.
+function runsOf(all, what) {
+  const runs = [[]];
+  for (const point of all) {
+    if (point[what] != null) runs.at(-1).push(point);
+    else runs.push([]);
+  }
+  return runs.filter(run => run.length > 0);
+}
+
 function chart(what, text, least, picture, width) {
   const names = [...points.keys()].sort(), all = [...points.values()].flat();
   const most = Math.max(least, ...all.map(point => point[what] ?? 0));
   const span = Math.max(LEAST_SPAN, ...all.map(point => picture.at - point.at));
-  const area = d3.area().defined(point => point[what] != null).curve(d3.curveMonotoneX)
-    .x(point => width * (1 - (picture.at - point.at) / span)).y0(BOTTOM).y1(point => BOTTOM - ((BOTTOM - TOP) * point[what]) / most);
+  const x = point => (width * (1 - (picture.at - point.at) / span)).toFixed(1);
+  const y = point => (BOTTOM - ((BOTTOM - TOP) * point[what]) / most).toFixed(1);
+  const line = run => `M${run.map(point => `${x(point)},${y(point)}`).join('L')}`;
+  const area = run => `${line(run)}V${BOTTOM}H${x(run[0])}Z`;
   const tint = name => `tint-${names.indexOf(name) % 6}`;
-  const paths = (kind, shape) => names.map(name => make('path', { class: `${kind} ${tint(name)}`, d: shape(points.get(name)) ?? '' }));
+  const paths = (kind, shape) => names.map(name => make('path', { class: `${kind} ${tint(name)}`, d: runsOf(points.get(name), what).map(shape).join('') }));
   const now = name => (what !== 'rate' && name === picture.leader ? say('role_leader') : text(points.get(name).at(-1)[what]));
   return [
     make('svg', { viewBox: `0 0 ${width} ${HEIGHT}`, role: 'img', 'aria-label': `${say(what)}: ${names.map(name => `${name} ${now(name)}`).join(', ')}` },
-      ...[TOP, BOTTOM].map(y => make('line', { class: 'grid', x1: 0, x2: width, y1: y, y2: y })),
+      ...[TOP, BOTTOM].map(level => make('line', { class: 'grid', x1: 0, x2: width, y1: level, y2: level })),
       make('text', { class: 'small', x: 0, y: 14 }, text(most)),
       make('text', { class: 'small', x: 0, y: HEIGHT - 4 }, `−${seconds(span / 1000)}`),
       make('text', { class: 'small', x: width, y: HEIGHT - 4, 'text-anchor': 'end' }, say('now')),
-      ...paths('area', area), ...paths('curve', area.lineY1())),
+      ...paths('area', area), ...paths('curve', line)),
     make('ul', { class: 'legend' }, ...names.map(name => make('li', { 'data-member': name }, make('i', { class: tint(name) }), `${name} `, make('b', {}, now(name))))),
   ];
 }
