@@ -111,7 +111,7 @@ def test_every_symbol_exists_in_the_oldest_libraries(dist, disk_directory):
 
 
 def test_rpmlint(dist):
-    assert " 0 errors, 0 warnings" in run("rpmlint", "--rpmlintrc", ROOT / "packaging" / "rpmlintrc", *DIST.glob("*.rpm"), seconds=600)
+    assert " 0 errors, 0 warnings" in run("rpmlint", "--config", ROOT / "packaging" / "rpmlint.toml", *DIST.glob("*.rpm"), seconds=600)
 
 
 def test_deb_and_rpm_on_debian_12(dist, fresh):
