@@ -9,13 +9,18 @@ set(PGDBA_ASIO_CHOICE BOOST_ASIO_SEPARATE_COMPILATION BOOST_ASIO_NO_DEPRECATED)
 set(PGDBA_TEST_OPTIONS -O0 -U_FORTIFY_SOURCE)
 file(WRITE ${PROJECT_BINARY_DIR}/precompiled.cpp "")
 
-# pgdba_precompiled(TARGET pure|awaits|pure_test|awaits_test). The headers are compiled in a target of their own with as few
-# definitions as possible: g++ uses them only where all of those are defined as well.
+# pgdba_precompiled(TARGET pure|awaits|pure_test|awaits_test [OPTIMIZATION]). The headers are compiled in a target of their own with as few
+# definitions as possible: g++ uses them only where all of those are defined as well. From version 13, the optimization level must match too.
 function(pgdba_precompiled target kind)
-  set(owner pgdba_headers_${kind})
+  set(level "")
+  if(CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 13)
+    set(level ${ARGN})
+  endif()
+  set(owner pgdba_headers_${kind}${level})
   if(NOT TARGET ${owner})
     add_library(${owner} OBJECT ${PROJECT_BINARY_DIR}/precompiled.cpp)
     target_link_libraries(${owner} PRIVATE pgdba_fmt tl::expected)
+    target_compile_options(${owner} PRIVATE ${level})
     set(headers ${PGDBA_STD_HEADERS})
     if(kind MATCHES "awaits")
       list(APPEND headers <boost/asio/awaitable.hpp>)
