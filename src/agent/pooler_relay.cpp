@@ -44,7 +44,8 @@ Task<net::Response> PoolerRelay::answer(const net::Request& request, const net::
   }
   if (operation != "write" && operation != "renew" && operation != "leave") co_return relay_error(404, "not found");
   const std::string name = body->text("name");
-  if (name.empty() || name.size() > 300 || std::ranges::any_of(name, [](char c) { return c == '/' || c <= ' '; }))
+  if (name.empty() || name.size() > 300 ||
+      std::ranges::any_of(name, [](unsigned char c) { return c == '/' || c <= ' ' || c >= 0x80; }))
     co_return relay_error(400, "invalid pooler name");
   const std::string key = prefix_ + wire::keys::pooler(name + "@" + peer.ip);
   const auto result = co_await update(operation, key, *body);

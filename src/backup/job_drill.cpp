@@ -27,6 +27,9 @@ bool contains_any(std::string_view text, std::initializer_list<std::string_view>
 bool log_shows_damage(std::string_view log) {
   return contains_any(log, {" XX000 ERROR:", " XX001 ERROR:", " XX002 ERROR:", " XX000 FATAL:", " XX001 FATAL:",
                             " XX002 FATAL:", "could not access status of transaction", "could not read block",
+                            "Could not access commit status of transaction", "Could not access offset of multixact",
+                            "Could not access member of multixact", "Could not access multixact member",
+                            "Could not access subtransaction status", "Could not access commit timestamp",
                             "58P01 ERROR:  could not open file \"base/", "58P01 ERROR:  could not open file \"global/",
                             "58P01 ERROR:  could not open file \"pg_tblspc/", "was terminated by signal 11"});
 }

@@ -5,7 +5,9 @@
 
 #include "backup/job.h"
 #include "backup/restore.h"
+#include "base/postgres_versions.h"
 #include "base/text.h"
+#include "os/packages.h"
 #include "pg/server/install.h"
 
 namespace pgdba::backup {
@@ -42,11 +44,14 @@ Result<void> check_pgbackrest_supports(Job& job, const std::string& data_dir) {
   auto read = write_settings(trial);
   if (read) read = create_stanza(job.runner, trial, data_dir);
   if (read || read.error().text.find("version") == std::string::npos) return read;
-  return fail(
-      Errc::denied,
-      fmt::format(
-          "the installed pgbackrest does not support PostgreSQL {}; install a newer one from apt.postgresql.org",
-          pg::data_dir_major(data_dir)));
+  const int major = pg::data_dir_major(data_dir);
+  const PgRelease* release = find_pg_release(major);
+  const std::string needed = release == nullptr || release->pgbackrest.empty()
+                                 ? "a newer one"
+                                 : fmt::format("version {} or later", release->pgbackrest);
+  return fail(Errc::denied,
+              fmt::format("the installed pgbackrest does not support PostgreSQL {}; install {} from {}.postgresql.org",
+                          major, needed, os::Distribution::local().uses_rpm() ? "yum" : "apt"));
 }
 
 // By SQL as the superuser: that way between members is authenticated, and encrypted where the cluster has TLS.

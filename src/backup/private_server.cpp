@@ -6,6 +6,7 @@
 #include <csignal>
 
 #include "backup/backup_settings.h"
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "os/files.h"
 #include "pg/config/own_files.h"
@@ -118,8 +119,9 @@ Result<void> PrivateServer::launch(const Settings& more) {
   if (auto written = os::write_atomic(socket_dir_ + "/conf", preloaded.settings); !written) return written;
   Settings settings = control_file_settings(*control);
   // Recovery needs an entry for each replication origin, and subscriptions may have been added after the backup.
-  const std::string origins =
-      pg::data_dir_major(data_dir_) >= 18 ? "max_active_replication_origins" : "max_replication_slots";
+  const std::string origins = pg_has(pg::data_dir_major(data_dir_), PgFeature::max_active_replication_origins)
+                                  ? "max_active_replication_origins"
+                                  : "max_replication_slots";
   const int64_t configured = parse_int(pg::setting_in(configuration, origins).value_or("")).value_or(0);
   settings.emplace_back(origins, std::to_string(std::max(configured, kLeastOrigins)));
   settings.insert(settings.end(), more.begin(), more.end());

@@ -7,7 +7,9 @@
 #include <random>
 
 #include "backup/tablespace_guard.h"
+#include "base/text.h"
 #include "os/files.h"
+#include "os/packages.h"
 
 namespace pgdba::backup {
 
@@ -169,15 +171,28 @@ std::string cluster_of(const std::string& stanza) {
              : stanza;
 }
 
+bool stops_at_invalid_pages(std::string_view version_output) {
+  const auto parts = split(version_output.substr(version_output.find(' ') + 1), '.');  // "pgBackRest 2.60.0"
+  if (parts.size() < 2) return false;
+  const auto number = [](const std::string& text) {
+    return parse_int(text.substr(0, text.find_first_not_of("0123456789"))).value_or(0);
+  };
+  return std::pair(number(parts[0]), number(parts[1])) >= std::pair<int64_t, int64_t>(2, 60);
+}
+
 Result<std::string> pgbackrest(Runner& runner, const Repository& repository, const std::vector<std::string>& arguments,
                                TimeLimits limits, const Runner::Progress& progress) {
   std::vector<std::string> argv = {"pgbackrest", "--config=" + repository.settings_file()};
   if (!repository.plan.stanza.empty()) argv.push_back("--stanza=" + repository.plan.stanza);
+  // pgdba reports damaged backups itself, and a restore with some invalid pages is better than none.
+  const bool checks_pages = !arguments.empty() && (arguments.back() == "restore" || arguments.back() == "expire");
+  if (checks_pages && stops_at_invalid_pages(runner.run({"pgbackrest", "version"}, 30s).value_or("")))
+    argv.emplace_back("--no-checksum-page-error");
   argv.insert(argv.end(), arguments.begin(), arguments.end());
   auto said = runner.run(std::move(argv), limits, {{"PGPASSFILE", repository.passfile()}}, progress);
   if (!said && said.error().code == Errc::not_found)
-    return fail(Errc::unavailable,
-                "pgbackrest is required for backups but is not installed: sudo apt-get install pgbackrest");
+    return fail(Errc::unavailable, "pgbackrest is required for backups but is not installed: " +
+                                       os::install_hint(os::Package::pgbackrest));
   return said;
 }
 

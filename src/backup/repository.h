@@ -78,4 +78,8 @@ struct ScratchDirectory {
   std::string path;
 };
 
+// Whether `restore` and `expire` fail by default for a backup with invalid page checksums, given the output of
+// `pgbackrest version`.
+bool stops_at_invalid_pages(std::string_view version_output);
+
 }  // namespace pgdba::backup

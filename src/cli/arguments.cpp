@@ -9,6 +9,7 @@
 #include <set>
 #include <thread>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "base/version.h"
 #include "cli/main.h"
@@ -333,8 +334,8 @@ int main(int argc, char** argv) {
     return explain(app, error);
   }
   if (version) {
-    std::cout << fmt::format("pgdba {} (REST API, etcd keys and patroni.yml of Patroni {}; PostgreSQL 13 to 18)\n",
-                             kVersion, kPatroniVersion);
+    std::cout << fmt::format("pgdba {} (REST API, etcd keys and patroni.yml of Patroni {}; PostgreSQL {})\n",
+                             kVersion, kPatroniVersion, supported_pg_versions());
     return 0;
   }
   const CLI::App* at = deepest(app);

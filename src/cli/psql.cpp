@@ -9,7 +9,11 @@
 #include <cstdlib>
 #include <cstring>
 
+#include "base/postgres_versions.h"
+#include "base/text.h"
 #include "cli/commands.h"
+#include "deploy/common/programs.h"
+#include "os/packages.h"
 
 namespace pgdba::cli {
 
@@ -40,6 +44,28 @@ bool order_standby_hosts(CommandContext& context, const Deployment& deployment, 
   const net::PgTarget leader = deployment.member_connection(sight, static_cast<size_t>(sight.leader_sight() - sight.members.data())).target;
   std::ranges::stable_partition(hosts, [&](const net::PgTarget& host) { return (host.host == leader.host && host.port == leader.port) != replica; });
   return true;
+}
+
+// libpq 13 cannot select a standby, so only the members that are replicating now are listed.
+Outcome<void> keep_replicas(CommandContext& context, const Deployment& deployment, std::vector<net::PgTarget>& hosts) {
+  const Target& target = deployment.target();
+  client::Rest rest(context.loop, target.credentials, target.tls);
+  const Sight sight = client::observe(rest, target, 2s);
+  std::erase_if(hosts, [&](const net::PgTarget& host) {
+    for (size_t index = 0; index < sight.members.size(); ++index) {
+      const net::PgTarget member = deployment.member_connection(sight, index).target;
+      if (member.host == host.host && member.port == host.port) return !sight.members[index].replicates();
+    }
+    return true;
+  });
+  if (hosts.empty()) return give_up(Exit::failed, "no replica is streaming", "pgdba status");
+  return {};
+}
+
+// An unreadable version counts as the newest.
+int major_of_psql(const std::string& program) {
+  const auto words = split(deploy::run_for_output({program, "--version"}, deploy::kQuickProgram).value_or(""), ' ');  // "psql (PostgreSQL) 13.22"
+  return words.size() < 3 ? kNewestMajor : static_cast<int>(parse_int(words[2].substr(0, 2)).value_or(kNewestMajor));
 }
 
 // Returns the database name in psql's arguments, as a pointer into them; null if there is none.
@@ -95,10 +121,16 @@ Done psql(CommandContext& context, const PsqlOptions& options) {
   const std::string own = launch->bin_dir + "/psql";
   const std::string program = !launch->bin_dir.empty() && may_run(own) ? own : "psql";
   const bool standby = order_standby_hosts(context, **found, options.replica, launch->connections.members);
+  const int major = program == own && launch->pg_major != 0 ? launch->pg_major : major_of_psql(program);
+  const bool selects_roles = pg_has(major, PgFeature::session_attrs_primary_standby);
+  const bool lists_replicas = options.replica && !standby && !selects_roles;
+  if (lists_replicas) {
+    if (auto found_replica = keep_replicas(context, **found, launch->connections.members); !found_replica) return tl::unexpected(found_replica.error());
+  }
   for (const auto& [name, value] : launch->connections.libpq_variables()) ::setenv(name.c_str(), value.c_str(), 1);
   // "read-write" rejects a primary with default_transaction_read_only, but libpq 13 has no other value.
-  const char* leader = launch->pg_major == 13 ? "read-write" : "primary";
-  ::setenv("PGTARGETSESSIONATTRS", standby ? "any" : options.replica ? "standby" : leader, 1);
+  const char* leader = selects_roles ? "primary" : "read-write";
+  ::setenv("PGTARGETSESSIONATTRS", standby || lists_replicas ? "any" : options.replica ? "standby" : leader, 1);
   ::setenv("PGUSER", "postgres", 0);
   ::setenv("PGDATABASE", "postgres", 0);
   ::setenv("PGCONNECT_TIMEOUT", "3", 0);
@@ -110,7 +142,7 @@ Done psql(CommandContext& context, const PsqlOptions& options) {
   enable_keepalives(arguments);
   ::execvp(program.c_str(), argv_of(arguments).data());
   return give_up(Exit::failed, fmt::format("cannot run psql: {}", std::strerror(errno)),
-                 "sudo apt-get install postgresql-client");
+                 os::install_hint(os::Package::psql));
 }
 
 }  // namespace pgdba::cli

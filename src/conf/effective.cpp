@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "base/units.h"
 
@@ -89,8 +90,10 @@ class EffectiveBuilder {
     add(local);
   }
 
-  void controlled(const Parameters& dynamic) {
-    for (const Controlled& row : kControlled) {
+  void controlled(const Parameters& dynamic, int version_num) {
+    const std::string default_locks = std::to_string(default_max_locks_per_transaction(version_num / 10000));
+    for (Controlled row : kControlled) {
+      if (row.name == "max_locks_per_transaction") row.fallback = default_locks;
       auto found = dynamic.find(std::string(row.name));
       auto value = found == dynamic.end() ? std::optional(std::string(row.fallback)) : accepted(row, found->second);
       if (!value) warn(row.name, bounds(row), found->second, row.fallback);
@@ -121,7 +124,7 @@ class EffectiveBuilder {
       else
         warn(size->first, "16MB or more", size->second, fmt::format("{}MB", bytes / kMegabyte));
     }
-    if (version_num >= 130000)
+    if (pg_has(version_num / 10000, PgFeature::wal_keep_size))
       out_.parameters["wal_keep_size"] = fmt::format("{}MB", bytes / kMegabyte);
     else
       out_.parameters["wal_keep_segments"] = fmt::format("{}", std::max<int64_t>(1, bytes / kSegment));
@@ -211,7 +214,7 @@ EffectiveParameters effective_parameters(const AgentSettings& local, const model
   Parameters wanted;
   for (const auto& [name, value] : dynamic.postgresql.parameters) wanted[lower(name)] = value;
   EffectiveBuilder builder(local.postgresql.parameters, wanted);
-  builder.controlled(wanted);
+  builder.controlled(wanted, version_num);
   builder.wal_keep(wanted, version_num);
   builder.retry_interval();
   builder.connections();

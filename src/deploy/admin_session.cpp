@@ -1,12 +1,13 @@
 #include "deploy/admin_session.h"
 
+#include "base/postgres_versions.h"
 #include "pg/conninfo.h"
 
 namespace pgdba::deploy {
 
 net::PgTarget with_admin_settings(net::PgTarget target) {
   target.application_name = "pgdba_admin";
-  target.settings = pg::unlimited_session_settings(pg::kOldestMajor);
+  target.settings = pg::unlimited_session_settings(kOldestMajor);
   target.settings.insert(target.settings.end(), {{"search_path", "pg_catalog,pg_temp"},
                                                  {"synchronous_commit", "on"},
                                                  {"client_min_messages", "error"},

@@ -1,6 +1,10 @@
 // Clocks, certificates, versions, and settings that do not fit the machine.
+#include <fmt/format.h>
+
 #include <array>
 
+#include "base/postgres_versions.h"
+#include "base/text.h"
 #include "doctor/checks.h"
 #include "doctor/tables.h"
 
@@ -36,7 +40,24 @@ bool too_many_connections(const Fact& fact) {
          share(fact);
 }
 
-constexpr std::array kMachineChecks = {
+std::string end_of_life_query() {
+  std::vector<std::string> rows;
+  rows.reserve(kPgReleases.size());
+  for (const PgRelease& release : kPgReleases)
+    rows.push_back(fmt::format("({}, date '{}')", release.major, release.end_of_life));
+  return fmt::format(
+      "SELECT major, ends FROM (VALUES {}) AS known(major, ends) "
+      "WHERE major = current_setting('server_version_num')::int / 10000 AND ends < current_date",
+      join(rows, ", "));
+}
+
+const std::string kEndOfLife = end_of_life_query();
+const std::string kUnknownVersion = fmt::format(
+    "SELECT major, '{}' AS supported FROM (SELECT current_setting('server_version_num')::int / 10000) AS server(major) "
+    "WHERE major > {}",
+    supported_pg_versions(), kNewestMajor);
+
+const std::array kMachineChecks = {
     Check{.name = "clock",
           .asks = kClocks,
           .urgent =
@@ -126,7 +147,7 @@ constexpr std::array kMachineChecks = {
                 return fact.text("text").starts_with("etcd is full") ? std::nullopt : std::optional(Urgency::advice);
               },
           .says = "{text}",
-          .fix = "apt-cache policy etcd-server   (check for a newer version; see docs/etcd.md)"},
+          .fix = "{find_newer_etcd}   (check for a newer version; see docs/etcd.md)"},
     Check{.name = "etcd",
           .asks = kEtcdAccess,
           .urgent =
@@ -148,17 +169,20 @@ constexpr std::array kMachineChecks = {
                 return fact.text("servers").empty() ? std::nullopt : std::optional(Urgency::advice);
               },
           .says = "members run different versions of PostgreSQL: {servers}",
-          .fix = "sudo apt-get install --only-upgrade postgresql   (replicas first, then pgdba cluster switchover)"},
+          .fix = "{update_postgres}   (replicas first, then pgdba cluster switchover)"},
     // Five years after its release the last fixes of a major version come out.
     Check{.name = "version",
           .from = From::primary,
-          .asks = "SELECT major, ends FROM (VALUES (13, date '2025-11-13'), (14, date '2026-11-12'), (15, date "
-                  "'2027-11-11'), (16, date '2028-11-09'), "
-                  "(17, date '2029-11-08'), (18, date '2030-11-14')) AS known(major, ends) "
-                  "WHERE major = current_setting('server_version_num')::int / 10000 AND ends < current_date",
+          .asks = kEndOfLife,
           .urgent = [](const Fact&) { return std::optional(Urgency::advice); },
           .says = "PostgreSQL {major} reached end of life on {ends} and receives no bug or security fixes",
-          .fix = "apt-cache search '^postgresql-[0-9]+$'"},
+          .fix = "{list_postgres_versions}"},
+    Check{.name = "version",
+          .from = From::primary,
+          .asks = kUnknownVersion,
+          .urgent = [](const Fact&) { return std::optional(Urgency::soon); },
+          .says = "PostgreSQL {major} is newer than the versions that this pgdba supports ({supported})",
+          .fix = "pgdba --version   (update pgdba on each member; see docs/update.md)"},
 };
 
 }  // namespace

@@ -1,4 +1,4 @@
-// The names of PostgreSQL's own settings, of versions 10 to 18 together.
+// The names of PostgreSQL's own settings, of versions 10 to 19 together.
 //
 // For what must be known where no postgres program is at hand: whether a name is a slip of the keyboard, and whether
 // the words true and false are a switch or the text itself (as a command, `true` succeeds always). Settings of

@@ -313,7 +313,7 @@ Result<Level> parse_level(std::string_view text) {
 
 std::string quoted(std::string_view text) {
   bool plain = !text.empty();
-  for (char c : text) plain = plain && c > ' ' && c != '"' && c != '=' && c != 0x7f;
+  for (char c : text) plain = plain && c > ' ' && c != '"' && c != '=' && static_cast<unsigned char>(c) < 0x7f;
   if (plain) return std::string(text);
   std::string out = "\"";
   for (char c : text) {

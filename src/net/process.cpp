@@ -27,6 +27,8 @@ extern char** environ;
 namespace pgdba::net {
 namespace {
 
+constexpr auto kWaitForPidfd = static_cast<idtype_t>(3);  // P_PIDFD, which glibc declares only since 2.36
+
 std::vector<std::string> environment(const ProcessSpec& spec) {
   std::vector<std::string> out;
   auto replaced = [&](std::string_view name) {
@@ -212,7 +214,7 @@ struct Process::Impl {
   // The child is reaped only here: until then neither its pid nor its group can belong to anybody else.
   ~Impl() {
     siginfo_t info{};
-    waitid(P_PIDFD, static_cast<id_t>(pidfd.native_handle()), &info, WEXITED | WNOHANG);
+    waitid(kWaitForPidfd, static_cast<id_t>(pidfd.native_handle()), &info, WEXITED | WNOHANG);
   }
 
   Loop& loop;
@@ -231,7 +233,7 @@ struct Process::Impl {
   std::optional<ExitStatus> look() const {
     siginfo_t info{};
     int fd = const_cast<asio::posix::stream_descriptor&>(pidfd).native_handle();
-    if (waitid(P_PIDFD, static_cast<id_t>(fd), &info, WEXITED | WNOWAIT | WNOHANG) != 0) return std::nullopt;
+    if (waitid(kWaitForPidfd, static_cast<id_t>(fd), &info, WEXITED | WNOWAIT | WNOHANG) != 0) return std::nullopt;
     if (info.si_pid == 0) return std::nullopt;
     if (info.si_code == CLD_EXITED) return ExitStatus{info.si_status, std::nullopt};
     return ExitStatus{std::nullopt, info.si_status};

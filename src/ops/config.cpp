@@ -5,6 +5,7 @@
 #include <iostream>
 #include <iterator>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "base/units.h"
 #include "conf/effective.h"
@@ -24,7 +25,7 @@ namespace pgdba::ops {
 
 namespace {
 
-constexpr int kNewestPostgres = 180000;
+constexpr int kNewestPostgres = kNewestMajor * 10000;
 
 Outcome<std::string> read_document(const std::string& file) {
   std::string text;

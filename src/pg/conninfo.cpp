@@ -7,6 +7,7 @@
 #include <cerrno>
 #include <cstring>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "os/durable.h"
 
@@ -144,8 +145,8 @@ std::vector<std::pair<std::string, std::string>> unlimited_session_settings(int 
       {"statement_timeout", "0"}, {"lock_timeout", "0"}, {"default_transaction_read_only", "off"}, {"idle_in_transaction_session_timeout", "0"}};
   out.emplace_back("default_transaction_isolation", "read committed");  // a standby rejects "serializable"
   out.emplace_back("role", "none");                                     // ALTER ROLE ... SET role would drop the session's privileges
-  if (major >= 14) out.emplace_back("idle_session_timeout", "0");
-  if (major >= 17) out.emplace_back("transaction_timeout", "0");
+  if (pg_has(major, PgFeature::idle_session_timeout)) out.emplace_back("idle_session_timeout", "0");
+  if (pg_has(major, PgFeature::transaction_timeout)) out.emplace_back("transaction_timeout", "0");
   return out;
 }
 
@@ -164,7 +165,7 @@ std::vector<std::pair<std::string, std::string>> own_session_settings(int major)
   out.insert(out.end(), {{"log_min_duration_statement", "-1"}, {"pg_stat_statements.track", "none"}});
   // Event triggers can reject pgdba's DDL and, from version 17 on, its login.
   out.emplace_back("session_replication_role", "replica");
-  if (major >= 17) out.emplace_back("event_triggers", "off");
+  if (pg_has(major, PgFeature::event_triggers_setting)) out.emplace_back("event_triggers", "off");
   return out;
 }
 

@@ -43,8 +43,7 @@ net::PgTarget target_for(const HostPort& at, const Login& login, std::string dat
 // No limit that an operator has set for the role or for the whole server ends such a session. `major` of the server.
 std::vector<std::pair<std::string, std::string>> unlimited_session_settings(int major);
 // The same as a value for PGOPTIONS or the connection parameter `options`.
-std::string unlimited_session_options(int major);
-inline constexpr int kOldestMajor = 13;  // for a server whose version is not known
+std::string unlimited_session_options(int major);  // pass kOldestMajor if the version is not known
 // Of the agent's sessions: also, their statements never wait for standbys, and mean the same on each server.
 std::vector<std::pair<std::string, std::string>> own_session_settings(int major);
 

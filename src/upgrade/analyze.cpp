@@ -1,6 +1,7 @@
 // Rebuilds the statistics after an upgrade. Unlike vacuumdb, ANALYZE also covers partitioned tables.
 #include <fmt/format.h>
 
+#include "base/postgres_versions.h"
 #include "upgrade/databases.h"
 
 namespace pgdba::upgrade {
@@ -38,7 +39,7 @@ Answer analyze_job(Job& job) {
   if (!databases) return tl::unexpected(databases.error());
   // From version 18 on, pg_upgrade keeps most statistics. Before that, rough ones are better than waiting for exact
   // ones. Errors are reported by the second pass.
-  if (job.member.integer("postgres") < 18) {
+  if (!pg_has(job.member.integer("postgres"), PgFeature::upgrade_keeps_statistics)) {
     for (const std::string& database : *databases)
       (void)query(job, "ANALYZE", database,
                   {{"search_path", std::string(kDatabaseDefault)}, {"default_statistics_target", "1"}});

@@ -4,8 +4,10 @@
 
 #include <set>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "os/durable.h"
+#include "os/packages.h"
 #include "pg/archive/archive.h"
 #include "pg/config/own_files.h"
 #include "pg/config/trial_start.h"
@@ -30,27 +32,33 @@ constexpr const char* kObstacles = R"(
 constexpr const char* kCatalogSize = R"(SELECT sum(pg_total_relation_size(oid)) FROM pg_class
   WHERE relnamespace = 'pg_catalog'::regnamespace AND relkind = 'r' AND relname <> 'pg_largeobject')";
 
+// The offsets become twice as large.
+constexpr const char* kRewrittenMultixactSize =
+    R"(SELECT coalesce(sum(factor * (pg_stat_file(path || file, true)).size), 0)
+  FROM (VALUES ('pg_multixact/offsets/', 2), ('pg_multixact/members/', 1)) AS directories(path, factor), pg_ls_dir(path) AS file)";
+
 constexpr const char* kLosses = R"(
   SELECT format(CASE WHEN slot_type = 'physical' THEN 'physical replication slot %s will be lost; its consumer needs a new base backup'
-      WHEN {0} < 17 THEN 'logical replication slot %s will be lost, with the changes that it has not delivered'
+      WHEN NOT {0} THEN 'logical replication slot %s will be lost, with the changes that it has not delivered'
       ELSE 'logical replication slot %s is kept, but the upgrade is aborted unless its consumer has confirmed all changes' END, slot_name)
     FROM pg_replication_slots WHERE NOT temporary AND slot_name <> ALL (string_to_array({1}, ','))
   UNION ALL SELECT format('subscription %s in database %s will be disabled and lose its state; afterwards, truncate its tables '
       'before you enable and refresh it, because all rows are copied again', subname, datname)
-    FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE {0} < 17
+    FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE NOT {0}
   UNION ALL SELECT format('replication origin %s will be lost, with its position', roname)
     FROM pg_replication_origin WHERE roname !~ '^pg_[0-9_]+$'
   UNION ALL SELECT 'the commit timestamps of existing transactions will be lost' WHERE current_setting('track_commit_timestamp')::bool)";
 
 Result<pg::Install> find_new_programs(const Job& job) {
   const int wanted = static_cast<int>(job.order.integer("to"));
+  if (auto known = check_known_pg_version(wanted); !known) return tl::unexpected(known.error());
   const std::string bin_dir = job.order.text("bin_dir");
   auto install = pg::find_install(bin_dir, bin_dir.empty() ? wanted : 0);
   if (!install && bin_dir.empty())
-    return fail(Errc::denied,
-                fmt::format("PostgreSQL {0} is not installed: sudo apt-get install postgresql-{0}, or use --pg-bin-dir",
-                            wanted));
+    return fail(Errc::denied, fmt::format("PostgreSQL {} is not installed: {}, or use --pg-bin-dir", wanted,
+                                          os::install_hint(os::Package::postgres, wanted)));
   if (!install) return install;
+  if (auto known = check_known_pg_version(install->major()); !known) return tl::unexpected(known.error());
   if (wanted != 0 && install->major() != wanted)
     return fail(Errc::denied, fmt::format("{} has PostgreSQL {}, not {}", bin_dir, install->major(), wanted));
   if (install->major() <= job.member.integer("postgres"))
@@ -81,6 +89,11 @@ Result<void> check_directories(Job& job, int major) {
   uint64_t bytes =
       uint64_t{192} << 20;  // initdb, a copy and WAL; the catalogs need space for their dump, their WAL and themselves
   for (const std::string& size : *sizes) bytes += 3 * static_cast<uint64_t>(parse_int(size).value_or(0));
+  if (pg_gains(job.member.integer("postgres"), major, PgFeature::wide_multixact_offsets)) {
+    const auto size = query(job, kRewrittenMultixactSize);
+    if (!size) return tl::unexpected(size.error());
+    for (const std::string& row : *size) bytes += static_cast<uint64_t>(parse_int(row).value_or(0));
+  }
   return job.check_room(bytes);
 }
 
@@ -137,8 +150,9 @@ Answer check_member(Job& job) {
     if (!good) return backup::answer_of(good);
     warnings->insert(warnings->end(), notes->begin(), notes->end());
   }
-  const auto losses = query(
-      job, fmt::format(kLosses, job.member.integer("postgres"), net::quote_literal(job.order.text("member_slots"))));
+  const bool keeps_logical = pg_has(job.member.integer("postgres"), PgFeature::upgrade_keeps_logical_replication);
+  const auto losses =
+      query(job, fmt::format(kLosses, keeps_logical, net::quote_literal(job.order.text("member_slots"))));
   if (!losses) return tl::unexpected(losses.error());
   warnings->insert(warnings->begin(), losses->begin(), losses->end());
   wire::JsonValue out = warnings_json(*warnings);

@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include "backup/new_stanza.h"
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "os/durable.h"
 #include "pg/archive/archive.h"
@@ -79,7 +80,7 @@ Answer prepare_job(Job& job) {
   Result<void> done;
   if (leads) {
     done = pg::find_install(job.order.text("bin_dir")).and_then([&](const pg::Install& install) {
-      return create_new_cluster(job, install);
+      return check_known_pg_version(install.major()).and_then([&] { return create_new_cluster(job, install); });
     });
     if (done) done = backup::create_new_stanza(job, backup::kUpgradeStanzaRecord, Workspace(job.layout).new_data());
   }

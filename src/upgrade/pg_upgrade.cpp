@@ -8,6 +8,7 @@
 #include <set>
 #include <thread>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "pg/config/own_files.h"
 #include "upgrade/workspace.h"
@@ -25,6 +26,7 @@ constexpr const char* kInitdbFacts = R"(SELECT (to_jsonb(d) || jsonb_build_objec
   'settings', (SELECT jsonb_object_agg(name, setting) FROM pg_settings WHERE name IN (
     'max_connections', 'max_locks_per_transaction', 'max_prepared_transactions', 'max_wal_senders', 'max_worker_processes',
     'max_replication_slots', 'wal_level', 'wal_log_hints', 'track_commit_timestamp', 'shared_preload_libraries', 'dynamic_library_path')
+    OR (name = 'output_plugin_libraries' AND source <> 'default')
     OR (name LIKE '%.%' AND name NOT LIKE 'pgdba.%' AND source = 'configuration file'))))::text AS facts
   FROM pg_database d WHERE datname = 'template0')";
 
@@ -49,7 +51,8 @@ std::vector<std::string> initdb_options(const wire::JsonValue& facts, int major)
                                   "--lc-ctype=" + facts.text("datctype"),
                                   fmt::format("--wal-segsize={}", facts.integer("segment_mb"))};
   if (facts.boolean("checksums")) out.emplace_back("--data-checksums");
-  if (!facts.boolean("checksums") && major >= 18) out.emplace_back("--no-data-checksums");
+  if (!facts.boolean("checksums") && pg_has(major, PgFeature::checksums_by_default))
+    out.emplace_back("--no-data-checksums");
   if (facts.text("mode") != "0700") out.emplace_back("--allow-group-access");
   const std::string locale = facts.text("datlocale", facts.text("daticulocale"));
   if (facts.text("datlocprovider") == "i") out.insert(out.end(), {"--locale-provider=icu", "--icu-locale=" + locale});
@@ -63,7 +66,8 @@ std::vector<std::string> initdb_options(const wire::JsonValue& facts, int major)
 Result<void> write_old_server_settings(const Job& job, const Workspace& work) {
   std::string text = pg::setting_line("include", job.layout.postgresql_conf());
   text += pg::setting_line("hba_file", work.file("pg_hba.conf")) + pg::setting_line("archive_command", "");
-  if (job.member.integer("postgres") >= 15) text += pg::setting_line("archive_library", "");
+  if (pg_has(job.member.integer("postgres"), PgFeature::archive_library))
+    text += pg::setting_line("archive_library", "");
   return os::write_atomic(work.file("pg_hba.conf"), "local all all trust\n", 0600, false).and_then([&] {
     return os::write_atomic(work.file("old.conf"), text, 0600, false);
   });
@@ -134,7 +138,8 @@ std::string bootstrap_superuser(const Workspace& work) {
 // A login trigger could write, or wait for a standby. The owner of a database can name a library that does not exist.
 std::vector<std::pair<std::string, std::string>> upgrade_environment(const Job& job) {
   const Workspace work(job.layout);
-  const char* triggers = job.member.integer("postgres") >= 17 ? " -c event_triggers=off" : "";
+  const char* triggers =
+      pg_has(job.member.integer("postgres"), PgFeature::event_triggers_setting) ? " -c event_triggers=off" : "";
   return {{kProcessMarker, work.root},
           {"PGPASSFILE", work.file("pgpass")},
           {"PGOPTIONS", fmt::format("-c synchronous_commit=off -c local_preload_libraries={}", triggers)}};
@@ -158,6 +163,10 @@ Result<void> create_new_cluster(Job& job, const pg::Install& install) {
   if (auto ran = job.runner.run(std::move(argv), 10min, {{kProcessMarker, work.root}}); !ran)
     return tl::unexpected(ran.error());
   wire::JsonValue settings = (*facts)["settings"];
+  if (pg_gains(job.member.integer("postgres"), install.major(), PgFeature::halved_lock_table)) {
+    const int64_t locks = parse_int(settings.text("max_locks_per_transaction")).value_or(0);
+    settings.set("max_locks_per_transaction", std::to_string(2 * locks));
+  }
   if (const auto* changes = job.order["set"].as_object()) {
     for (const auto& [name, value] : *changes) settings.set(name, name.starts_with("archive_") ? nullptr : value);
   }
@@ -186,7 +195,8 @@ Result<Column> run_pg_upgrade(Job& job, const std::string& bin_dir, Mode mode) {
   argv.push_back(mode == Mode::check
                      ? "--check"
                      : fmt::format("--jobs={}", std::clamp(std::thread::hardware_concurrency(), 1U, 8U)));
-  if (pg::data_dir_major(work.new_data()) >= 15) argv.emplace_back("--no-sync");  // Workspace::seal() is faster
+  if (pg_has(pg::data_dir_major(work.new_data()), PgFeature::pg_upgrade_no_sync))
+    argv.emplace_back("--no-sync");  // Workspace::seal() is faster
   auto written = write_old_server_settings(job, work);
   if (written)
     written = os::write_atomic(work.file("pgpass"), pg::passfile_line({"*", job.socket().port}, job.login("superuser")),

@@ -1,6 +1,7 @@
 // Repeats pg_upgrade's dump and restore of the schema, from the running server into the new cluster.
 #include <fmt/format.h>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "upgrade/pg_upgrade.h"
 #include "upgrade/trial_server.h"
@@ -81,7 +82,7 @@ Result<void> SchemaTrial::create_tablespaces() {
   for (const std::string& tablespace : *tablespaces) {
     const std::string oid = tablespace.substr(0, tablespace.find(' ')), location = work_.file("tablespace." + oid);
     std::vector<std::string> options = {"--no-psqlrc", "--set=ON_ERROR_STOP=on", "--dbname=template1"};
-    if (install_.major() >= 15)
+    if (pg_has(install_.major(), PgFeature::upgrade_keeps_tablespace_oids))
       options.push_back(fmt::format("--command=SELECT pg_catalog.binary_upgrade_set_next_pg_tablespace_oid({})", oid));
     options.push_back(fmt::format("--command=CREATE TABLESPACE {} LOCATION {}", tablespace.substr(oid.size() + 1),
                                   net::quote_literal(location)));
@@ -93,7 +94,7 @@ Result<void> SchemaTrial::create_tablespaces() {
 
 Result<void> SchemaTrial::restore_database(const std::string& name) {
   std::vector<std::string> dump_options = {"--format=custom", "--dbname=" + pg::format_conninfo({{"dbname", name}})};
-  if (install_.major() >= 18) {
+  if (pg_has(install_.major(), PgFeature::upgrade_keeps_statistics)) {
     dump_options.insert(dump_options.end(), {"--no-data", "--sequence-data", "--statistics"});
   } else {
     dump_options.emplace_back("--schema-only");
@@ -101,7 +102,7 @@ Result<void> SchemaTrial::restore_database(const std::string& name) {
   std::vector<std::string> options = {"--create", "--exit-on-error", "--verbose",
                                       name == "template1" ? "--dbname=postgres" : "--dbname=template1"};
   if (name == "template1" || name == "postgres") options.emplace_back("--clean");
-  if (install_.major() >= 17) options.emplace_back("--transaction-size=125");
+  if (pg_has(install_.major(), PgFeature::restore_transaction_size)) options.emplace_back("--transaction-size=125");
   options.push_back(dump_file_);
   return dump("pg_dump", dump_options)
       .and_then([&] { return restore("pg_restore", options); })

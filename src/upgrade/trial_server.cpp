@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <set>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "os/process.h"
 #include "pg/config/own_files.h"
@@ -101,7 +102,7 @@ Result<void> TrialServer::start(const std::vector<std::string>& options, const s
        // The messages are read from its output.
        "--logging_collector=off", "--log_destination=stderr", "--log_line_prefix=", "--log_min_messages=warning",
        "--log_error_verbosity=default", "--lc_messages=C", "--update_process_title=on"});
-  if (install_.major() >= 15) spec.argv.emplace_back("--archive_library=");
+  if (pg_has(install_.major(), PgFeature::archive_library)) spec.argv.emplace_back("--archive_library=");
   spec.env = {{kProcessMarker, work.root}};
   spec.cwd = data_dir_;
   spec.parent_death_signal = SIGQUIT;

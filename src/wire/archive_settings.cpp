@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <optional>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 
 namespace pgdba::wire {
@@ -64,7 +65,7 @@ void enforce_archive_settings(std::string_view config_json, int version, Postgre
   if (!plan) return;
   parameters["archive_command"] = archive_command(plan->stanza);
   if (!enables_archiving(parameters["archive_mode"])) parameters["archive_mode"] = "on";
-  if (version >= 150000) parameters["archive_library"] = "";
+  if (pg_has(version / 10000, PgFeature::archive_library)) parameters["archive_library"] = "";
 }
 
 uint64_t archive_queue_limit(const BackupPlan& plan, uint64_t disk_bytes) {

@@ -2,15 +2,18 @@
 
 #include <fmt/format.h>
 #include <glob.h>
+#include <sys/utsname.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cstdlib>
 #include <set>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "net/process.h"
 #include "os/files.h"
+#include "os/packages.h"
 
 namespace pgdba::deploy {
 
@@ -61,9 +64,10 @@ bool supported(const PostgresPrograms& found) {
 
 }  // namespace
 
-Result<std::string> run_for_output(const std::vector<std::string>& argv, Duration patience) {
+Result<std::string> run_for_output(const std::vector<std::string>& argv, Duration patience, const Variables& variables) {
   net::ProcessSpec spec;
   spec.argv = argv;
+  spec.env = variables;
   spec.own_group = false;  // Ctrl-C has to end it with us
   spec.capture_bytes = 8 * 1024 * 1024;
   // As root this is another user by now, who may not enter the caller's folder: PostgreSQL's programs complain about that.
@@ -78,7 +82,7 @@ Result<PostgresPrograms> find_postgres(const std::string& bin_dir) {
   if (!bin_dir.empty()) {
     auto found = look_at(os::absolute(bin_dir));
     if (!found) return tl::unexpected(std::move(found.error()).context("--pg-bin-dir"));
-    if (!supported(*found)) {
+    if (found->major < kOldestMajor) {
       return fail(Errc::invalid, fmt::format("{} is PostgreSQL {}; pgdba supports {} to {}", found->bin_dir, found->version,
                                              kOldestMajor, kNewestMajor));
     }
@@ -103,15 +107,15 @@ Result<PostgresPrograms> find_postgres(const std::string& bin_dir) {
       unsuitable.push_back(found ? fmt::format("{} (PostgreSQL {})", folder, found->version) : found.error().text);
       continue;
     }
-    if (!best || std::pair(found->tested(), found->major) > std::pair(best->tested(), best->major)) best = *found;
+    if (!best || found->major > best->major) best = *found;
   }
   if (best) return *best;
   std::string also = unsuitable.empty() ? "" : fmt::format(" Found, but not suitable: {}.", join(unsuitable, "; "));
   return fail(
       Errc::not_found,
       fmt::format("no PostgreSQL {} to {} found in /usr/lib/postgresql, /usr/pgsql-*, /usr/local/pgsql or PATH.{} "
-                  "Install it (sudo apt-get install postgresql) or specify its location: pgdba up --pg-bin-dir DIR",
-                  kOldestMajor, kNewestMajor, also));
+                  "Install it ({}) or specify its location: pgdba up --pg-bin-dir DIR",
+                  kOldestMajor, kNewestMajor, also, os::install_hint(os::Package::postgres)));
 }
 
 std::string packaged_bin_dir(const std::string& major) {
@@ -133,7 +137,40 @@ std::optional<std::string> find_program(const std::string& name) {
 
 Result<std::string> find_etcd() {
   if (auto found = find_program("etcd")) return *found;
-  return fail(Errc::not_found, "no etcd found in PATH. Install it: sudo apt-get install etcd-server");
+  return fail(Errc::not_found, "no etcd found in PATH. Install it: " + os::install_hint(os::Package::etcd));
+}
+
+std::string etcd_version_of(const std::string& program) {
+  if (program.empty()) return "";
+  const std::string text = run_for_output({program, "--version"}, kQuickProgram, etcd_variables()).value_or("");
+  constexpr std::string_view kBefore = "Version: ";  // "etcd Version: 3.4.23\n…"
+  const size_t at = text.find(kBefore);
+  return at == std::string::npos ? "" : text.substr(at + kBefore.size(), text.find('\n', at) - at - kBefore.size());
+}
+
+Result<void> check_etcd_is_supported(const std::string& program) {
+  const std::string version = etcd_version_of(program);
+  const auto parts = split(version, '.');
+  if (parts.size() < 2 ||
+      std::pair(parse_int(parts[0]).value_or(3), parse_int(parts[1]).value_or(4)) >= std::pair<int64_t, int64_t>(3, 4))
+    return {};
+  return fail(Errc::invalid, fmt::format("{} is etcd {}, and 3.4 or later is needed ({})", program, version,
+                                         os::install_hint(os::Package::etcd)));
+}
+
+std::string machine_architecture() {
+  utsname system{};
+  return ::uname(&system) == 0 ? system.machine : "";
+}
+
+Variables etcd_variables(const std::string& architecture) {
+  if (architecture != "aarch64") return {};
+  return {{"ETCD_UNSUPPORTED_ARCH", "arm64"}};
+}
+
+std::optional<std::string> find_postgres_exporter() {
+  const auto found = find_program("prometheus-postgres-exporter");
+  return found ? found : find_program("postgres_exporter");
 }
 
 }  // namespace pgdba::deploy

@@ -8,6 +8,7 @@
 #include "deploy/supervisor/supervised.h"
 #include "monitoring_texts.h"
 #include "os/files.h"
+#include "os/packages.h"
 
 namespace pgdba::deploy {
 
@@ -82,13 +83,13 @@ std::vector<std::string> monitors(const ClusterFile& cluster) {
 Result<void> choose_monitoring(ClusterFile& cluster, const std::set<uint16_t>& avoid,
                                const std::function<bool(uint16_t)>& is_free) {
   ClusterFile::Monitoring out;
-  for (const auto& [name, path] :
-       {std::pair{"prometheus", &out.prometheus}, {"prometheus-postgres-exporter", &out.exporter}}) {
-    auto found = find_program(name);
-    if (!found)
-      return fail(Errc::not_found, fmt::format("no {} found in PATH. Install it: sudo apt-get install {}", name, name));
-    *path = *found;
-  }
+  const auto missing = [](std::string_view name, os::Package package) {
+    return fail(Errc::not_found, fmt::format("no {} found in PATH. Install it: {}", name, os::install_hint(package)));
+  };
+  out.prometheus = find_program("prometheus").value_or("");
+  if (out.prometheus.empty()) return missing("prometheus", os::Package::prometheus);
+  out.exporter = find_postgres_exporter().value_or("");
+  if (out.exporter.empty()) return missing("prometheus-postgres-exporter", os::Package::postgres_exporter);
   std::set<uint16_t> taken = avoid;
   for (const uint16_t port : cluster.ports()) taken.insert(port);
   // The customary port, moved as the cluster's others are, or the next one that is free.

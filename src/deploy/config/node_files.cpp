@@ -9,6 +9,7 @@
 
 #include "base/text.h"
 #include "deploy/common/etcd_tls.h"
+#include "deploy/common/programs.h"
 #include "deploy/config/member_tags.h"
 #include "deploy/config/monitoring.h"
 #include "deploy/config/pooler_files.h"
@@ -118,9 +119,7 @@ Spec etcd_spec(const ClusterFile& cluster, const ClusterFile::Etcd& member) {
                                          prefix + "cert-file=" + tls.certificate, prefix + "key-file=" + tls.key});
     }
   }
-#if !defined(__x86_64__)
-  spec.variables.push_back("ETCD_UNSUPPORTED_ARCH=arm64");  // etcd 3.4 wants to be told
-#endif
+  for (const auto& [name, value] : etcd_variables()) spec.variables.push_back(name + "=" + value);
   spec.folder = cluster.node_folder(member.name);
   spec.log = cluster.root + "/log/" + member.name + ".log";
   return spec;

@@ -12,6 +12,7 @@
 #include "deploy/process/process_deployment.h"
 #include "deploy/process/up_plan.h"
 #include "deploy/server/node_file.h"
+#include "os/packages.h"
 #include "pg/server/programs.h"
 
 namespace pgdba::deploy {
@@ -78,7 +79,7 @@ Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
     return give_up(Exit::failed,
                    fmt::format("the backup is from PostgreSQL {}, but only version {} was found", postgres,
                                made->cluster.pg_major),
-                   "sudo apt-get install postgresql-" + postgres + "   or the same command with --pg-bin-dir DIR");
+                   os::install_hint(os::Package::postgres, major) + "   or the same command with --pg-bin-dir DIR");
   if (auto free = check_ports(Machine(made->cluster)); !free)
     return give_up(free.error().exit, free.error().text, "the same command without --port-offset");
   return made->cluster;

@@ -7,6 +7,7 @@
 
 #include <algorithm>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "deploy/common/programs.h"
 #include "deploy/common/up_wait.h"
@@ -228,9 +229,7 @@ Done up_processes(Context& context, const UpOptions& options) {
   Machine machine(cluster);
   if (auto free = check_ports(machine); !free) return tl::unexpected(free.error());
 
-  if (plan->is_new && !is_tested_major(cluster.pg_major)) {
-    progress.warn(fmt::format("PostgreSQL {} is supported but untested; the tested versions are 15, 17 and 18", cluster.pg_major));
-  }
+  if (const std::string warning = unknown_pg_version_warning(cluster.pg_major); !warning.empty()) progress.warn(warning);
   if (auto done = write_cluster(context, options, *plan, machine, *root); !done) return tl::unexpected(done.error());
   if (auto done = prepare_secure_etcd(context, options, *plan, *identity); !done) return tl::unexpected(done.error());
   return start_cluster(context, options, *plan, Machine(plan->cluster), *root, *identity);

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "deploy/common/local_deployment.h"
 #include "deploy/common/ports.h"
@@ -27,8 +28,10 @@ Outcome<ClusterFile> plan_new(const Context& context, const UpOptions& options, 
   ClusterFile plan = plan_cluster(options.name, root, nodes, offset);
   auto programs = find_postgres(options.pg_bin_dir);
   if (!programs) return tl::unexpected(as_failure(programs.error()));
+  if (auto known = check_known_pg_version(programs->major); !known) return tl::unexpected(as_failure(known.error()));
   auto etcd = find_etcd();
   if (!etcd) return tl::unexpected(as_failure(etcd.error()));
+  if (auto supported = check_etcd_is_supported(*etcd); !supported) return tl::unexpected(as_failure(supported.error()));
   plan.bin_dir = programs->bin_dir;
   plan.pg_major = programs->major;
   plan.etcd_program = *etcd;

@@ -21,6 +21,7 @@
 #include "deploy/server/setup/adopt.h"
 #include "deploy/wait.h"
 #include "os/files.h"
+#include "pg/server/install.h"
 
 namespace pgdba::deploy {
 
@@ -137,6 +138,17 @@ tl::unexpected<Failure> removed_from_cluster(const NodeFile& node) {
                  "sudo pgdba node reset --cluster " + node.cluster);
 }
 
+namespace {
+
+// Red Hat's own packages install into /usr/bin, which is found through PATH.
+std::string bin_dir_of_major(int major) {
+  const std::string packaged = packaged_bin_dir(std::to_string(major));
+  if (os::target_exists(packaged + "/postgres")) return packaged;
+  return pg::find_install("", major).value_or(pg::Install{packaged}).bin_dir;
+}
+
+}  // namespace
+
 Outcome<NodeFile> plan_node(const NodeOptions& options, const std::string& cluster) {
   NodeFile node;
   node.cluster = cluster;
@@ -161,7 +173,7 @@ Outcome<NodeFile> plan_node(const NodeOptions& options, const std::string& clust
     if (!major)
       return give_up(Exit::usage, options.data_dir + " is not a PostgreSQL data directory",
                      "show data_directory   in psql prints the path");
-    if (bin_dir.empty()) bin_dir = packaged_bin_dir(std::to_string(*major));
+    if (bin_dir.empty()) bin_dir = bin_dir_of_major(*major);
   }
   auto postgres = find_postgres(bin_dir);
   if (!postgres) return tl::unexpected(as_failure(postgres.error()));

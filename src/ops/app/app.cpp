@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "base/postgres_versions.h"
+#include "net/libpq_version.h"
 #include "net/password.h"
 #include "ops/action.h"
 #include "ops/app/app_login.h"
@@ -123,7 +125,10 @@ AppLogin AppCommand::login_of(bool read_only) const {
   deploy::Url url = connections_.poolers.empty() ? urls : urls.pooler;
   if (read_only && connections_.poolers.empty()) {
     // The sessions of this role are read-only on the primary too. PgJDBC cannot tell them from those on a standby.
-    replace_parameter(url.libpq, "target_session_attrs=read-write", "target_session_attrs=primary");
+    // Nor can libpq 13, with which the URL is tested if this system has no newer one.
+    const bool selects_primary = pg_has(net::libpq_major(), PgFeature::session_attrs_primary_standby);
+    replace_parameter(url.libpq, "target_session_attrs=read-write",
+                      selects_primary ? "target_session_attrs=primary" : "target_session_attrs=any");
     replace_parameter(url.jdbc, "targetServerType=primary", "targetServerType=any");
   }
   return {role, read_only, url.libpq, url.jdbc, app_.alias_is_taken ? "" : urls.pooler_ro, {}};

@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "base/postgres_versions.h"
+
 namespace pgdba::ops {
 
 namespace {
@@ -68,7 +70,7 @@ deploy::ConnectionInfo inspection_connection(const deploy::Deployment& deploymen
                                              size_t index) {
   deploy::ConnectionInfo connection = deployment.member_connection(cluster, index);
   const auto& status = cluster.members.at(index).status;
-  if (status && status->server_version.value_or(0) >= 170000)
+  if (status && pg_has(status->server_version.value_or(0) / 10000, PgFeature::event_triggers_setting))
     connection.target.settings.emplace_back("event_triggers", "off");
   return connection;
 }

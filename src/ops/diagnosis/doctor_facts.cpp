@@ -11,6 +11,7 @@
 #include "doctor/checks.h"
 #include "doctor/tables.h"
 #include "ops/diagnosis/doctor_remedies.h"
+#include "os/packages.h"
 #include "wire/backup_plan.h"
 #include "wire/config_json.h"
 #include "wire/flow_problems.h"
@@ -199,6 +200,9 @@ doctor::Fact Commands::row(const std::string& part) const {
   Fact out(part);
   const deploy::Hints hints = deployment_.hints(part);
   out.set("flag", flag_).set("start", hints.start);
+  const os::Distribution& system = os::Distribution::local();
+  out.set("find_newer_etcd", system.find_newer_etcd()).set("update_postgres", system.update_postgres());
+  out.set("list_postgres_versions", system.list_postgres_versions());
   out.set("logs", part.empty() ? deployment_.hints(cluster_.leader.value_or("")).logs : hints.logs);
   auto connection = std::ranges::find(connections_, part, &deploy::ConnectionInfo::member);
   if (connection != connections_.end()) out.set("psql", connection->psql);

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/postgres_versions.h"
 #include "conf/effective.h"
 #include "conf/patroni_keys.h"
 #include "doctor/checks.h"
@@ -55,7 +56,7 @@ void ineffective_facts(const Sight& status, const std::string& config, const mod
   }
   if (patroni) return;
   // Values that the members replace; the version only decides how wal_keep_size is spelled.
-  for (const std::string& warning : conf::effective_parameters({}, parsed, 130000).warnings)
+  for (const std::string& warning : conf::effective_parameters({}, parsed, kOldestMajor * 10000).warnings)
     add(warning.substr(0, warning.find(':')), warning, true);
 }
 

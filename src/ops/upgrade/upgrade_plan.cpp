@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "model/tags.h"
 #include "ops/standby_cluster.h"
@@ -27,6 +28,19 @@ Outcome<JsonValue> upgrade_settings(const UpgradeSession& session) {
     out.set(name, value == "null" ? JsonValue() : JsonValue(value));
   }
   return out;
+}
+
+// Keeps the capacity of the lock table. A value that is not configured follows the default of the new version.
+void scale_lock_limit(UpgradeSession& session, JsonValue& settings) {
+  constexpr const char* kName = "max_locks_per_transaction";
+  if (!pg_gains(session.record.from, session.record.to, PgFeature::halved_lock_table)) return;
+  if (std::ranges::any_of(*settings.as_object(), [&](const auto& setting) { return setting.first == kName; })) return;
+  const JsonValue& parameters = session.site.config["postgresql"]["parameters"];
+  const int64_t locks = parse_int(parameters.text(kName)).value_or(parameters.integer(kName));
+  if (locks <= 0) return;
+  settings.set(kName, std::to_string(2 * locks));
+  session.progress().phase(fmt::format("raising {} from {} to {}, which has the same capacity in PostgreSQL {}", kName,
+                                       locks, 2 * locks, session.record.to));
 }
 
 // The replicas that can be synchronous and take over are needed on the new version.
@@ -116,7 +130,8 @@ Outcome<void> start_upgrade(UpgradeSession& session) {
     if (auto taken = session.take_backup(false); !taken) return taken;
   }
   if (auto read = session.site.read_config(); !read) return read;
-  const JsonValue settings = upgrade_settings(session).value_or(JsonValue::object());
+  JsonValue settings = upgrade_settings(session).value_or(JsonValue::object());
+  scale_lock_limit(session, settings);
   const std::string stanza = backup::new_stanza(session.site.name());
   set_upgrade_patches(session, settings, stanza);
   JsonValue order = job("prepare").set("bin_dir", record.members.at(record.source).bin_dir).set("set", settings);

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "os/durable.h"
 #include "pg/datadir/newcomer.h"
@@ -139,12 +140,13 @@ Task<Result<void>> Server::unblock_freeze(std::string nonce, BootTime deadline) 
       continue;
     }
     std::string paused =
-        install_.major() >= 14 ? "pg_get_wal_replay_pause_state() <> 'not paused'" : "pg_is_wal_replay_paused()";
+        pg_has(install_.major(), PgFeature::replay_pause_state) ? "pg_get_wal_replay_pause_state() <> 'not paused'" : "pg_is_wal_replay_paused()";
     // pg_wal_replay_resume() is called only in recovery: promoted meanwhile, there is nothing to unblock.
     auto state = co_await query(
         fmt::format("SELECT CASE WHEN pg_is_in_recovery() THEN CASE WHEN {} THEN pg_wal_replay_resume()::text END ELSE "
                     "'primary' END, "
-                    "(SELECT wait_event_type IN ('Lock', 'BufferPin') OR wait_event LIKE 'RecoveryConflict%' "
+                    "(SELECT wait_event_type IN ('Lock', 'BufferPin') OR wait_event = 'BufferCleanup' "
+                    "OR wait_event LIKE 'RecoveryConflict%' "
                     "FROM pg_stat_activity WHERE backend_type = 'startup')",
                     paused),
         {}, deadline);

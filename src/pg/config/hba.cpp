@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <optional>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "pg/config/ident.h"
 
@@ -140,7 +141,7 @@ std::string parse_line(std::string_view text, int major, std::optional<Line>& ou
   Line line;
   line.type = fields[0][0].text;
   if (line.type == "include" || line.type == "include_if_exists" || line.type == "include_dir") {
-    return major >= 16 ? "" : "include needs PostgreSQL 16";
+    return pg_has(major, PgFeature::hba_include) ? "" : "include needs PostgreSQL 16";
   }
   constexpr std::string_view types[] = {"local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc"};
   if (std::ranges::find(types, line.type) == std::end(types))
@@ -166,6 +167,7 @@ std::string parse_line(std::string_view text, int major, std::optional<Line>& ou
                                           "radius", "cert",   "pam",           "bsd",  "oauth"};
   if (std::ranges::find(methods, line.method) == std::end(methods))
     return fmt::format("unknown method '{}'", line.method);
+  if (line.method == "radius" && pg_has(major, PgFeature::no_radius)) return "PostgreSQL 19 has removed the method radius";
   for (size_t i = at + 1; i < fields.size(); ++i) {
     std::vector<std::string> parts;
     for (const Token& token : fields[i]) parts.push_back(token.text);

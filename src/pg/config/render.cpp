@@ -7,6 +7,7 @@
 #include <cctype>
 #include <cstdlib>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "model/names.h"
 #include "model/published_settings.h"
@@ -139,7 +140,7 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
                              "recovery_target_xid"}) {
     set(out, target, "");
   }
-  if (install.major() < 16) set(out, "promote_trigger_file", "");
+  if (!pg_has(install.major(), PgFeature::no_promote_trigger_file)) set(out, "promote_trigger_file", "");
   set(out, "wal_retrieve_retry_interval", "200ms");
   set(out, "synchronous_standby_names", format_sync_names(config.sync_names));
   set(out, "primary_conninfo", conninfo);
@@ -241,7 +242,7 @@ RenderedFiles render(const Settings& settings, const FileInputs& inputs, const P
       std::string passfile = settings.replication.password.empty() ? "" : settings.walreceiver_passfile();
       // By the database the standby copies the primary's failover slots (sync_replication_slots); streaming does not need it.
       std::vector<std::pair<std::string, std::string>> more;
-      if (install.major() >= 17) more.emplace_back("dbname", settings.database);
+      if (pg_has(install.major(), PgFeature::failover_slots)) more.emplace_back("dbname", settings.database);
       const bool uses_slot = !remote || !inputs.standby_cluster.primary_slot_name.empty();
       if (uses_slot && !inputs.parameters.contains("tcp_user_timeout")) more.emplace_back("options", kWalSenderOptions);
       const std::string& remote_name = inputs.standby_cluster.application_name;

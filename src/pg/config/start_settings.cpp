@@ -9,6 +9,7 @@
 #include <filesystem>
 #include <optional>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "os/durable.h"
 #include "pg/config/own_files.h"
@@ -70,7 +71,8 @@ StartFacts read_start_facts(const Layout& layout, const ControlData& control) {
     ++facts.slots;
     facts.logical_slot = facts.logical_slot || is_logical_slot(entry.path());
   }
-  if (data_dir_major(layout.data_dir) < 18) {
+  facts.major = data_dir_major(layout.data_dir);
+  if (!pg_has(facts.major, PgFeature::max_active_replication_origins)) {
     facts.slots = std::max(facts.slots, count_origins(layout));
   } else if (!setting_in(with_includes(layout.postgresql_conf()).value_or("") +
                              os::read_data_file(layout.auto_conf()).value_or(""),
@@ -105,7 +107,8 @@ StartSettings start_settings(const std::map<std::string, std::string>& parameter
     out.values[std::string(name)] = std::to_string(least);
     out.raised.push_back(fmt::format("temporarily using {} = {} instead of {}: {}", name, least, configured, why));
   };
-  for (const auto& [name, unset] : kBounded) {
+  for (auto [name, unset] : kBounded) {
+    if (name == "max_locks_per_transaction") unset = default_max_locks_per_transaction(facts.major);
     auto primary = control.settings.find(std::string(name));
     if (primary == control.settings.end()) continue;
     const auto value = parse_int(primary->second);
@@ -119,7 +122,8 @@ StartSettings start_settings(const std::map<std::string, std::string>& parameter
   at_least(kSlots, static_cast<int64_t>(facts.slots), 10, "required by the existing replication slots or origins");
   at_least(kOrigins, static_cast<int64_t>(facts.origins), 10, "required by the existing replication origins");
   auto level = out.values.find(std::string(kWalLevel));
-  if (facts.logical_slot && level != out.values.end() && level->second != "logical") {
+  const bool needs_logical = facts.logical_slot && !pg_has(facts.major, PgFeature::dynamic_logical_decoding);
+  if (needs_logical && level != out.values.end() && level->second != "logical") {
     out.raised.push_back(fmt::format(
         "temporarily using wal_level = logical instead of {}: there are logical replication slots", level->second));
     level->second = "logical";

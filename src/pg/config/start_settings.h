@@ -31,6 +31,7 @@ struct StartFacts {
   size_t origins = 0;  // from version 18 on; 0 if a configuration file sets their limit
   bool logical_slot = false;
   bool prepared_transactions = false;  // some are on disk, or the WAL since the last checkpoint may hold some
+  int major = 0;                       // 0: unknown
 };
 // Blocking (reads some small files). What cannot be read does not count.
 StartFacts read_start_facts(const Layout& layout, const ControlData& control);

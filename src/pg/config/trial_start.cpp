@@ -8,6 +8,7 @@
 #include <filesystem>
 
 #include "base/human.h"
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "base/units.h"
 #include "net/process.h"
@@ -148,7 +149,7 @@ net::ProcessSpec trial_command(const Trial& trial, const SettingValues& values, 
   if (!libraries.empty()) settings.push_back("shared_preload_libraries=" + libraries);
   net::ProcessSpec spec;
   spec.argv = {trial.install.program("postgres"), "-D", trial.scratch};
-  if (trial.install.major() >= 15) {
+  if (pg_has(trial.install.major(), PgFeature::archive_library)) {
     spec.argv.insert(spec.argv.end(), {"-C", "shared_memory_size"});
   } else {
     settings.insert(settings.end(), {"shared_buffers=1MB", "huge_pages=off", "dynamic_shared_memory_type=mmap"});

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "net/log.h"
 #include "net/process.h"
@@ -216,7 +217,7 @@ Task<Result<void>> recover_single_user(Server& server, BootTime deadline) {
 // the old one, and it finds nothing to do. The new primary's agent orders a checkpoint then: wait for it.
 Task<Result<void>> source_checkpoint(Server& server, HostPort source, uint32_t timeline, Progress* progress,
                                      BootTime deadline) {
-  if (server.install().major() >= 16) co_return Result<void>{};
+  if (pg_has(server.install().major(), PgFeature::rewind_without_checkpoint)) co_return Result<void>{};
   net::PgConnection db(server.loop());
   auto open = co_await db.connect(source_target(server, source), std::min(deadline, server.loop().after(kSourceTimeout)));
   if (!open) co_return tl::unexpected(std::move(open.error()).context("the source of the rewind"));
@@ -305,6 +306,7 @@ Task<Result<void>> rehearse_rewind(Server& server, Transfer rehearsal, const Ups
 Task<Result<void>> run_initdb(Server& server, Progress* progress, BootTime deadline) {
   const Settings& settings = server.settings();
   const Layout& layout = settings.layout;
+  if (auto known = check_known_pg_version(server.install().major()); !known) co_return known;
   show(progress, "initdb");
   std::vector<std::string> argv{server.install().program("initdb"), "--pgdata=" + layout.data_dir, "--no-sync",
                                 "--username=" + settings.superuser.user};

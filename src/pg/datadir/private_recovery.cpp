@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <csignal>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "base/units.h"
 #include "net/log.h"
@@ -83,7 +84,7 @@ net::ProcessSpec private_server_process(const Server& server, const ControlData&
                           {"log_destination", "stderr"},
                           {"log_min_messages", "warning"},
                           {"lc_messages", "C"}});
-  if (server.install().major() >= 15) settings.values["archive_library"] = "";
+  if (pg_has(server.install().major(), PgFeature::archive_library)) settings.values["archive_library"] = "";
   if (setting_or_empty(server.inputs().parameters, "archive_mode") == "always") settings.values["archive_mode"] = "on";
   net::ProcessSpec spec = jobs::job_process(
       layout, {server.install().program("postgres"), "-D", layout.data_dir, "-c", std::string(kRecoveryJob)});

@@ -4,6 +4,7 @@
 
 #include <charconv>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "model/published_settings.h"
 #include "pg/config/config_files.h"
@@ -52,14 +53,18 @@ std::vector<model::ReplicationRow> parse_replication(std::string_view text) {
 
 // The columns that came later than PostgreSQL 13.
 std::string slots_query(int major) {
-  const std::string_view invalidated = major >= 17 ? " OR invalidation_reason IS NOT NULL" : major >= 16 ? " OR coalesce(conflicting, false)" : "";
-  const std::string_view copies = major >= 17 ? "failover::int, synced::int" : "0, 0";
+  const std::string_view invalidated = pg_has(major, PgFeature::slot_invalidation_reason)  ? " OR invalidation_reason IS NOT NULL"
+                                       : pg_has(major, PgFeature::slot_conflicting_column) ? " OR coalesce(conflicting, false)"
+                                                                                           : "";
+  const std::string_view without_internal =
+      pg_has(major, PgFeature::conflict_detection_slot) ? " WHERE slot_name <> 'pg_conflict_detection'" : "";
+  const std::string_view copies = pg_has(major, PgFeature::failover_slots) ? "failover::int, synced::int" : "0, 0";
   return fmt::format(
       " (SELECT string_agg(concat_ws(chr(31), slot_name, (slot_type = 'logical')::int, coalesce(database, ''), coalesce(plugin, ''),"
       " active::int, temporary::int, (coalesce(wal_status, '') = 'lost'{})::int, (xmin IS NOT NULL OR catalog_xmin IS NOT NULL)::int,"
       " coalesce(restart_lsn, '0/0'), coalesce(confirmed_flush_lsn, '0/0'), {}), chr(30) ORDER BY slot_name)"
-      " FROM pg_replication_slots) AS slots,",
-      invalidated, copies);
+      " FROM pg_replication_slots{}) AS slots,",
+      invalidated, copies, without_internal);
 }
 
 std::vector<model::Slot> parse_slots(std::string_view text) {
@@ -103,7 +108,7 @@ std::optional<std::string> conninfo_value(std::string_view conninfo, std::string
 }  // namespace
 
 std::string observation_query(int major, const Settings& settings) {
-  const bool has_pause_state = major >= 14;
+  const bool has_pause_state = pg_has(major, PgFeature::replay_pause_state);
   // Every function that fails in one of the two roles stands in a CASE on the role as read first.
   return fmt::format(
       "SELECT r.rec AS in_recovery,"

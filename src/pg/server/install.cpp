@@ -3,11 +3,13 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdlib>
 #include <optional>
 #include <set>
 #include <vector>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "net/log.h"
 #include "net/process.h"
@@ -18,8 +20,6 @@ namespace pgdba::pg {
 
 namespace {
 
-constexpr int kOldest = 13;
-constexpr int kNewest = 18;
 constexpr Duration kTellsVersion = 30s;  // it takes milliseconds, unless its disk hangs
 
 // "postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)" -> 150018; "18beta1" -> 180000.
@@ -59,8 +59,7 @@ std::optional<int> version_of(const std::string& bin_dir) {
 
 std::vector<std::string> places(int major) {
   std::vector<std::string> out;
-  for (int version = kNewest; version >= kOldest; --version) {
-    if (major != 0 && version != major) continue;
+  for (int version = major != 0 ? major : kNewestMajor; version >= std::max(major, kOldestMajor); --version) {
     out.push_back(fmt::format("/usr/lib/postgresql/{}/bin", version));
     out.push_back(fmt::format("/usr/pgsql-{}/bin", version));
   }
@@ -85,7 +84,7 @@ int data_dir_major(const std::string& data_dir) {
 }
 
 Result<Install> find_install(const std::string& bin_dir, int major) {
-  auto usable = [&](int version) { return version / 10000 >= kOldest && (major == 0 || version / 10000 == major); };
+  auto usable = [&](int version) { return version / 10000 >= kOldestMajor && (major == 0 || version / 10000 == major); };
   if (!bin_dir.empty()) {
     auto version = version_of(bin_dir);
     if (!version) return fail(Errc::not_found, fmt::format("there is no PostgreSQL server in {}", bin_dir));
@@ -94,7 +93,7 @@ Result<Install> find_install(const std::string& bin_dir, int major) {
                                      ? fmt::format("{} has PostgreSQL {}, but the data directory is of version {}",
                                                    bin_dir, *version / 10000, major)
                                      : fmt::format("{} has PostgreSQL {}; version {} or later is needed", bin_dir,
-                                                   *version / 10000, kOldest));
+                                                   *version / 10000, kOldestMajor));
     }
     return Install{bin_dir, *version};
   }
@@ -103,7 +102,7 @@ Result<Install> find_install(const std::string& bin_dir, int major) {
     if (auto version = version_of(place); version && usable(*version)) return Install{place, *version};
   }
   return fail(Errc::not_found, fmt::format("no PostgreSQL {} found in {}",
-                                           major != 0 ? std::to_string(major) : "13 to 18", join(looked, ", ")));
+                                           major != 0 ? std::to_string(major) : supported_pg_versions(), join(looked, ", ")));
 }
 
 }  // namespace pgdba::pg

@@ -1,4 +1,4 @@
-// Which PostgreSQL programs there are: versions 13 to 18.
+// Which PostgreSQL programs there are.
 #pragma once
 
 #include <string>

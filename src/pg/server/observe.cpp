@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <mutex>
 
+#include "base/postgres_versions.h"
 #include "net/log.h"
 #include "os/durable.h"
 #include "pg/config/start_settings.h"
@@ -345,7 +346,7 @@ Task<void> Observer::Impl::conclude_standby(RawAnswers& raw, const std::optional
 
   const bool frozen = loaded && loaded->upstream == model::PgConfig::Upstream::frozen && !loaded->freeze_nonce.empty();
   if (!frozen || loaded->freeze_nonce != learned.proved_nonce) learned.proved_nonce.clear();
-  if (frozen && learned.proved_nonce.empty() && server.install().major() >= 14 && !raw.has_walreceiver && calls.repeated >= 2) {
+  if (frozen && learned.proved_nonce.empty() && pg_has(server.install().major(), PgFeature::restore_command_reload) && !raw.has_walreceiver && calls.repeated >= 2) {
     // Two calls for one segment (4.3: not one), read before the query was sent, show that the startup process has taken the configuration, at which it
     // ends the walreceiver. If it then waits for the retry interval it has since found nothing more on disk and nobody
     // to stream from. So do two more calls for the same segment between two readings without any movement.

@@ -3,7 +3,9 @@
 
 #include <algorithm>
 
+#include "base/postgres_versions.h"
 #include "model/published_settings.h"
+#include "net/log.h"
 #include "pg/archive/archive_gap.h"
 #include "pg/config/config_files.h"
 #include "pg/datadir/marks.h"
@@ -32,6 +34,14 @@ constexpr const char* kReplayProgressQuery =
     "SELECT pg_last_wal_replay_lsn() AS replayed, x::text::bigint + age(x::xid) AS next_xid, "
     "pg_is_in_recovery() AS in_recovery FROM pg_snapshot_xmax(pg_current_snapshot()) x";
 constexpr int kPollsPerProgress = 16;  // keeps the search of the WAL short after a long replay
+
+// A process that is blocked in sending to its client does not accept the signal barrier for which the promotion waits.
+constexpr const char* kTerminateBlockedSenders =
+    "SELECT count(pg_terminate_backend(pid)) AS sessions FROM pg_stat_get_activity(NULL) WHERE wait_event = "
+    "'ClientWrite' "
+    "AND EXISTS (SELECT FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup' AND "
+    "wait_event = 'ProcSignalBarrier')";
+constexpr int kPollsPerBarrierCheck = 64;
 
 // Counts the sessions whose commits might not wait, and terminates them if $1 is true.
 std::string sessions_question(bool had_no_sync_names) {
@@ -88,6 +98,12 @@ Task<Result<void>> Server::leave_recovery(uint32_t timeline, BootTime deadline) 
   open_probe_session();
   for (int poll = 1; loop_.now() < deadline; ++poll) {
     if (poll % kPollsPerProgress == 0) co_await read_replay_progress(timeline, deadline);
+    if (poll % kPollsPerBarrierCheck == 0 && pg_has(install_.major(), PgFeature::promotion_waits_for_backends)) {
+      auto terminated = co_await query(kTerminateBlockedSenders, {}, deadline);
+      if (const int64_t count = terminated ? terminated->integer(0, "sessions").value_or(0) : 0; count > 0)
+        log::warning("postgres", "terminated {} session(s) that blocked the promotion by not reading their results",
+                     count);
+    }
     co_await loop_.sleep_for(2ms);
     auto state = co_await query("SELECT pg_is_in_recovery()", {}, deadline);
     if (!state) co_return tl::unexpected(std::move(state.error()).context("while promoting"));

@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <atomic>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "net/log.h"
 #include "os/durable.h"
@@ -73,6 +74,8 @@ Result<void> Server::prepare() {
   if (auto made = pg::prepare(settings_.layout); !made) return made;
   auto found = find_member_install(settings_.layout, settings_.bin_dir);
   if (!found) return tl::unexpected(found.error());
+  if (const std::string warning = unknown_pg_version_warning(found->major()); !warning.empty())
+    log::warning("postgres", "{}", warning);
   install_ = *found;
   return {};
 }

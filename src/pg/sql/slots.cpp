@@ -7,6 +7,7 @@
 #include <cerrno>
 #include <cstring>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "os/durable.h"
 #include "pg/conninfo.h"
@@ -172,7 +173,7 @@ Task<Result<void>> tend_logical_slots(Server& server, model::DeclaredSlots make,
           tl::unexpected(std::move(open.error()).context(fmt::format("while creating the logical slot {}", name)));
       continue;
     }
-    std::string sql = server.install().major() >= 17 && kind.failover
+    std::string sql = pg_has(server.install().major(), PgFeature::failover_slots) && kind.failover
                           ? "SELECT pg_create_logical_replication_slot($1, $2, failover => true)"
                           : "SELECT pg_create_logical_replication_slot($1, $2)";
     co_await statements.run(std::move(sql), with_both(name, kind.plugin),

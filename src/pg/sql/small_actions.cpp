@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "pg/actions.h"
 #include "pg/conninfo.h"
@@ -27,7 +28,7 @@ Task<void> commit_probe(std::shared_ptr<ProbeSession> session, BootTime deadline
 // pg_upgrade refuses a logical slot that has a commit left to decode, so an idle slot gets a record that is not one.
 // False: there is no such slot, or the WAL writer has not flushed the record in time.
 Task<bool> flush_without_commit(Server& server, BootTime deadline) {
-  if (server.install().major() < 17) co_return false;
+  if (!pg_has(server.install().major(), PgFeature::upgrade_keeps_logical_replication)) co_return false;
   const auto logged = co_await server.query(
       "SELECT pg_log_standby_snapshot() WHERE EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT active)", {}, deadline);
   if (!logged || logged->empty()) co_return false;

@@ -11,6 +11,8 @@
 #include <cstring>
 #include <utility>
 
+#include "base/postgres_versions.h"
+
 namespace pgdba::pg {
 
 namespace {
@@ -26,7 +28,6 @@ constexpr std::chrono::seconds kPostgresEpoch{946'684'800};  // 2000-01-01
 
 constexpr uint16_t kFirstIsContrecord = 0x0001;
 constexpr uint16_t kLongPage = 0x0002;
-constexpr uint16_t kFirstIsOverwriteContrecord = 0x0008;
 
 constexpr uint8_t kRmXlog = 0;
 constexpr uint8_t kXlogCheckpointShutdown = 0x00;
@@ -149,10 +150,10 @@ bool WalReader::is_shutdown_checkpoint() const {
 }
 
 std::optional<uint64_t> WalReader::checkpoint_next_xid() const {
-  constexpr size_t kSize = 88, kNextXid = 24;  // of struct CheckPoint
+  const PgWalFormat format = pg_wal_format(magic_);
   const std::string_view data = main_data(record_);
-  if (data.size() != kSize) return std::nullopt;
-  return load<uint64_t>(reinterpret_cast<const unsigned char*>(data.data()) + kNextXid);
+  if (data.size() != format.checkpoint_size) return std::nullopt;
+  return load<uint64_t>(reinterpret_cast<const unsigned char*>(data.data()) + format.checkpoint_next_xid);
 }
 
 std::optional<WallTime> WalReader::transaction_time() const {
@@ -245,6 +246,7 @@ bool WalReader::read_record(uint64_t start) {
   const auto length = load<uint32_t>(current + offset);
   if (length < kRecordHeader || length > kLargestRecord) return false;
 
+  magic_ = load<uint16_t>(current);
   record_.clear();
   uint64_t at = start;
   uint64_t left = length;
@@ -259,7 +261,7 @@ bool WalReader::read_record(uint64_t start) {
     if (current == nullptr) return false;
     const auto info = load<uint16_t>(current + 2);
     // The rest of this record was lost in a crash, and the server continued from here.
-    if ((info & kFirstIsOverwriteContrecord) != 0) return read_record(at + header_length(at));
+    if ((info & pg_wal_format(magic_).overwrite_contrecord_flag) != 0) return read_record(at + header_length(at));
     if ((info & kFirstIsContrecord) == 0 || load<uint32_t>(current + 16) != left) return false;
     at += header_length(at);
   }

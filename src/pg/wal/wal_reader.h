@@ -2,7 +2,7 @@
 // timeline, address), record header, back link and CRC-32C. A record may cross pages and segments. Blocking.
 //
 // pg_waldump prints every record as text, which takes minutes per GB; this reads about a GB per second. The parts of
-// the format that it uses are the same in versions 13 to 18.
+// the format that it uses are the same in all supported versions, except for those in PgWalFormat.
 #pragma once
 
 #include <cstdint>
@@ -69,6 +69,7 @@ class WalReader {
   uint64_t window_start_ = 0, window_bytes_ = 0;
   std::optional<Error> error_;
   std::vector<unsigned char> record_;
+  uint16_t magic_ = 0;  // of the page on which the record starts
   std::optional<uint64_t> start_;
   uint64_t end_ = 0, records_ = 0;
 };

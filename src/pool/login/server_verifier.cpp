@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "pool/login/admission.h"
 #include "pool/login/connect_failures.h"
@@ -73,7 +74,8 @@ void ServerVerifier::accepted(Server& server) {
   for (const auto& [name, value] : server.reported) {
     if (name == "server_encoding") server.traits.utf8 = value == "UTF8";
     if (name == "server_version")
-      server.traits.has_transaction_timeout = parse_int(value.substr(0, 2)).value_or(0) >= 17;
+      server.traits.has_transaction_timeout =
+          pg_has(parse_int(value.substr(0, 2)).value_or(0), PgFeature::transaction_timeout);
   }
   server.login->checked = checks_logins(pool);
   if (server.login->checked) return use<LoginChecks>().probe(server);

@@ -373,6 +373,11 @@ std::string ParameterSpace::restore_query(const ParameterSet& requested, const P
 
 bool ParameterSpace::may_fail(const ParameterSet& from, const ParameterSet& to) {
   if (has_short_timeout(from.own)) return true;
+  // PostgreSQL 19 rejects these values, which a client may have set before a major upgrade.
+  constexpr size_t kEncoding = 0, kStandardStrings = 3;
+  const auto changes = [&](size_t index) { return to.values[index] && to.values[index] != from.values[index]; };
+  if (changes(kEncoding) && to.values[kEncoding] == "MULE_INTERNAL") return true;
+  if (changes(kStandardStrings) && to.values[kStandardStrings] != "on") return true;
   return (!same_identity(from.own, to.own) && has_identity(to.own)) || sets_what_may_be_refused(from.own, to.own);
 }
 

@@ -167,10 +167,16 @@ constexpr std::string_view kMoreStatelessFunctions =
     "jsonb_exists_any jsonb_object_agg jsonb_object_agg_strict jsonb_object_agg_unique jsonb_object_agg_unique_strict "
     "like numeric overlaps position starts_with time timestamp varbit varchar xmlexists ";
 
+// New in PostgreSQL 19.
+constexpr std::string_view kNewerStatelessFunctions =
+    "error_on_null multirange_minus_multi oid8 pg_get_dsm_registry_allocations pg_get_multixact_stats "
+    "pg_get_publication_sequences range_minus_multi tid_block tid_offset to_regdatabase ";
+
 constexpr std::string_view kWritingFunctions =
     "lo_creat lo_create lo_from_bytea lo_import lo_put lo_truncate lo_truncate64 lo_unlink lowrite "
     "pg_clear_attribute_stats pg_clear_relation_stats pg_import_system_collations pg_restore_attribute_stats "
-    "pg_restore_relation_stats pg_current_xact_id pg_logical_emit_message pg_notify setval txid_current ";
+    "pg_restore_relation_stats pg_current_xact_id pg_logical_emit_message pg_notify setval txid_current "
+    "pg_clear_extended_stats pg_restore_extended_stats ";
 
 constexpr std::string_view kUnrepeatableFunctions =
     "lo_export pg_advisory_xact_lock pg_advisory_xact_lock_shared pg_backup_start pg_backup_stop "
@@ -227,6 +233,7 @@ uint16_t classify_word(std::string_view word) {
                                {kClauseWords, word_class::clause},
                                {kStatelessFunctions, word_class::stateless},
                                {kMoreStatelessFunctions, word_class::stateless},
+                               {kNewerStatelessFunctions, word_class::stateless},
                                {kWritingFunctions, word_class::writing},
                                {kUnrepeatableFunctions, word_class::unrepeatable}};
   return table.classes_of(word);

@@ -243,8 +243,8 @@ bool CallFinder::is_keyword_in_place() const {
   const Token &word = before_, &before = name_.before;
   const Level& here = level();
   if (before.is_end() || before.is(';') || (here.open_cases == 0 && before.is_any({"then", "else"})))
-    return word.is_any({"copy", "explain", "vacuum", "cluster", "reindex", "insert", "if", "elsif", "elseif", "while",
-                        "return", "perform", "assert", "execute"});
+    return word.is_any({"copy", "explain", "vacuum", "cluster", "repack", "reindex", "checkpoint", "insert", "if",
+                        "elsif", "elseif", "while", "return", "perform", "assert", "execute"});
   if (word.is_any({"rollup", "cube"}))
     return here.clause == Clause::group_by &&
            (is_symbol_in(before, ",(") || (before.is("by") && name_.earlier.is("group")) ||

@@ -49,6 +49,17 @@ bool statement_has(sql::Lexer lexer, std::initializer_list<std::string_view> wor
   return false;
 }
 
+// `rest` is behind WAIT. The mode is a word or a string.
+bool waits_for_primary(sql::Lexer rest) {
+  for (sql::Token token = rest.next(); !token.is_end() && !token.is(';'); token = rest.next()) {
+    if (!token.is_name() || token.name() != "mode") continue;
+    const sql::Token mode = rest.peek();
+    const std::string name = mode.kind == sql::Token::Kind::string ? mode.value() : mode.is_name() ? mode.name() : "";
+    return !sql::equals_any_word(name, {"standby_replay", "standby_write", "standby_flush"});
+  }
+  return false;
+}
+
 Effect opaque(bool commits) {
   Effect effect = kOpaque;
   effect.commits = commits;
@@ -83,6 +94,8 @@ Effect effect_of_statement(const sql::Token& first, const sql::Lexer& rest) {
   }
   if (first.is_any({"begin", "start"})) return {Control::begin};
   if (first.is("prepare")) return {};
+  // An LSN of the former primary means nothing on the new one, so that wait must not be repeated after a failover.
+  if (first.is("wait")) return waits_for_primary(rest) ? Effect{Control::standalone, Access::may_write} : kRead;
   if (first.is("lock")) return {Control::standalone, Access::read};  // its success is a result
   if (first.is_any({"savepoint", "release"})) return {Control::standalone};
   if (first.is_any({"set", "reset", "show", "deallocate", "discard", "listen", "unlisten", "close"})) return {};

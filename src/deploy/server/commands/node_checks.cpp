@@ -9,6 +9,7 @@
 #include <algorithm>
 
 #include "base/human.h"
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "dcs/health.h"
 #include "deploy/common/programs.h"
@@ -17,6 +18,7 @@
 #include "deploy/server/node_common.h"
 #include "deploy/server/setup/adopt.h"
 #include "os/files.h"
+#include "os/packages.h"
 #include "os/ports.h"
 
 namespace pgdba::deploy {
@@ -47,11 +49,9 @@ std::string said_by(const std::vector<std::string>& command) {
   return output ? *output : "";
 }
 
-// etcd 3.4 introduced learners. An unreadable version is accepted.
-bool lacks_learners(const std::string& version) {
-  const auto parts = split(version, '.');
-  return parts.size() >= 2 && std::pair(parse_int(parts[0]).value_or(3), parse_int(parts[1]).value_or(4)) <
-                                  std::pair<int64_t, int64_t>(3, 4);
+// The RPM packages of the PostgreSQL project have a service for each version.
+std::string postgres_unit(const NodeFile& node) {
+  return node.bin_dir.starts_with("/usr/pgsql-") ? fmt::format("postgresql-{}", node.pg_major) : "postgresql";
 }
 
 // Runs a program, because the C library's lookup has no timeout.
@@ -84,9 +84,8 @@ std::optional<std::string> firewall_hint(Role role) {
         join(ports, ","));
   if (said_by({"firewall-cmd", "--state"}).starts_with("running"))
     return fmt::format(
-        "firewalld is active. For the other servers: sudo firewall-cmd --add-port={{{}}}/tcp, and again with "
-        "--permanent",
-        join(ports, ","));
+        "firewalld is active. For the other servers: sudo firewall-cmd --add-port={}/tcp, and again with --permanent",
+        join(ports, "/tcp --add-port="));
   for (const std::string& line : split(said_by({"nft", "list", "ruleset"}), '\n')) {
     if (line.find("hook input") != std::string::npos && line.find("policy drop") != std::string::npos)
       return fmt::format("nftables drops incoming traffic by default: TCP ports {} must be open to the other servers",
@@ -135,8 +134,9 @@ Outcome<void> check_server(const NodeFile& node) {
   for (uint16_t port : ports_of_role(node.self.role)) {
     if (can_listen(node.self.address, port) && can_listen("127.0.0.1", port)) continue;
     std::string text = os::describe_holder(os::find_holder(port));
-    if (port == kPostgresPort) text += " (Debian's own server: sudo systemctl disable --now postgresql)";
-    if (port == kEtcdPort) text += " (Debian's own etcd: sudo systemctl disable --now etcd)";
+    if (port == kPostgresPort)
+      text += fmt::format(" (the distribution's own server: sudo systemctl disable --now {})", postgres_unit(node));
+    if (port == kEtcdPort) text += " (the distribution's own etcd: sudo systemctl disable --now etcd)";
     problems.push_back(std::move(text));
   }
   if (auto good = check_locales({kLocale}, installed_locales()); !good && node.data_dir.empty() && node.self.has_data())
@@ -144,8 +144,8 @@ Outcome<void> check_server(const NodeFile& node) {
   // Without it PostgreSQL before 15 collects no statistics, and so never vacuums.
   if (run_for_output({"getent", "hosts", "localhost"}, 10s).value_or("").empty())
     problems.emplace_back("the name localhost does not resolve (/etc/hosts needs \"127.0.0.1 localhost\")");
-  if (const std::string version = version_of_etcd(node); lacks_learners(version))
-    problems.push_back(fmt::format("{} is etcd {}, and 3.4 or later is needed", node.etcd_program, version));
+  if (auto supported = check_etcd_is_supported(node.etcd_program); !supported)
+    problems.push_back(supported.error().text);
   struct statvfs disk {};
   if (node.self.role != Role::pooler && ::statvfs("/var/lib", &disk) == 0 && disk.f_bavail * disk.f_frsize < kLeastDisk)
     problems.push_back(fmt::format("/var/lib has only {} left", human_bytes(disk.f_bavail * disk.f_frsize)));
@@ -155,7 +155,7 @@ Outcome<void> check_server(const NodeFile& node) {
 }
 
 void warn_about_server(const Context& context, const NodeFile& node) {
-  const std::string version = version_of_etcd(node);
+  const std::string version = etcd_version_of(node.etcd_program);
   if (!version.empty() && dcs::ends_renewed_leases(version)) {
     context.progress.warn(
         fmt::format("etcd {} can revoke a healthy primary's leader lock after the etcd leader stalls; 3.4.31, "
@@ -166,9 +166,10 @@ void warn_about_server(const Context& context, const NodeFile& node) {
   if (auto hint = name_hint(node.self)) context.progress.warn(*hint);
   timex kernel{};
   if (::adjtimex(&kernel) == TIME_ERROR)
-    context.progress.warn(
-        "the clock of this server is not synchronized; certificate and token expiry depend on it: sudo apt-get install "
-        "chrony");
+    context.progress.warn("the clock of this server is not synchronized; certificate and token expiry depend on it: " +
+                          os::install_hint(os::Package::chrony));
+  if (const std::string warning = unknown_pg_version_warning(node.pg_major); !warning.empty())
+    context.progress.warn(warning);
   if (auto hint = firewall_hint(node.self.role)) context.progress.warn(*hint);
 }
 

@@ -2,6 +2,7 @@
 // and verifies a write through the pooler. Finally it prints the command with which other servers join.
 #include <fmt/format.h>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/setup/adopt.h"
@@ -148,6 +149,7 @@ Outcome<std::string> create_first_server(Context& context, const NodeOptions& op
   if (auto root = need_root("create --cluster " + options.cluster); !root) return tl::unexpected(root.error());
   auto node = plan_node(options, options.cluster);
   if (!node) return tl::unexpected(node.error());
+  if (auto known = check_known_pg_version(node->pg_major); !known) return tl::unexpected(as_failure(known.error()));
   node->self.etcd = node->self.authority = true;
   node->servers = {node->self};
   node->retry_transactions = true;

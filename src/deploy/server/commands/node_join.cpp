@@ -19,6 +19,7 @@
 #include "deploy/server/node_common.h"
 #include "deploy/server/setup/sizing.h"
 #include "os/files.h"
+#include "os/packages.h"
 
 namespace pgdba::deploy {
 
@@ -170,8 +171,13 @@ Done verify_joined(Context& context, const NodeFile& node, const os::Identity& o
 
 // The services run as `postgres`. Without PostgreSQL, no package has created that account.
 Result<os::Identity> create_service_user(const NodeFile& node) {
-  auto created = run_for_output(
-      {"/usr/sbin/useradd", "--system", "--user-group", "--home-dir", "/var/lib/postgresql", "postgres"});
+  constexpr uid_t kRpmUserId = 26;  // reserved for postgres, also as a group ID
+  const bool rpm = os::Distribution::local().uses_rpm();
+  std::vector<std::string> command = {"/usr/sbin/useradd", "--system", "--user-group", "--home-dir",
+                                      rpm ? "/var/lib/pgsql" : "/var/lib/postgresql"};
+  if (rpm && ::getpwuid(kRpmUserId) == nullptr) command.push_back(fmt::format("--uid={}", kRpmUserId));
+  command.emplace_back("postgres");
+  auto created = run_for_output(command);
   if (!created) return tl::unexpected(std::move(created.error()).context("could not create the user postgres"));
   return os::choose_identity(node.state());
 }

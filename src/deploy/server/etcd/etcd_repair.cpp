@@ -7,6 +7,7 @@
 #include <filesystem>
 
 #include "base/text.h"
+#include "deploy/common/programs.h"
 #include "deploy/server/etcd/etcd_files.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/setup/setup.h"
@@ -31,6 +32,7 @@ Result<net::ProcessSpec> prepare_etcd_trial(const NodeFile& node, const std::str
   lines.push_back(fmt::format("data-dir: {}/data\n", directory));
   net::ProcessSpec spec;
   spec.argv = {node.etcd_program, "--config-file=" + directory + "/etcd.yml"};
+  spec.env = etcd_variables();
   spec.parent_death_signal = SIGKILL;
   return os::remove_tree(directory)
       .and_then([&] { return os::make_private_folder(directory); })

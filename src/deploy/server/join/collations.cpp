@@ -6,6 +6,7 @@
 #include <cstdlib>
 #include <cstring>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "deploy/common/programs.h"
 #include "deploy/server/servers.h"
@@ -54,7 +55,8 @@ Task<Result<void>> scan_databases(net::Loop& loop, const NodeFile& node, BootTim
   net::PgConnection db(loop);
   auto done = co_await connect_to_catalog(db, node, "postgres", deadline);
   if (!done) co_return done;
-  const char* defaults = node.pg_major >= 15 ? kDatabaseCollations : kDatabaseCollationsBefore15;
+  const char* defaults =
+      pg_has(node.pg_major, PgFeature::database_collation_version) ? kDatabaseCollations : kDatabaseCollationsBefore15;
   done = co_await add_collations(db, defaults, deadline, out.collations);
   if (!done) co_return done;
   const auto names = co_await db.query("select datname from pg_database where datname <> 'template0'", {}, deadline);

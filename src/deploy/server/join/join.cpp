@@ -5,6 +5,7 @@
 
 #include "base/text.h"
 #include "net/http_client.h"
+#include "os/packages.h"
 #include "wire/json_value.h"
 
 namespace pgdba::deploy {
@@ -61,6 +62,7 @@ Result<Requirements> parse_requirements(std::string_view text) {
   Requirements out{split(value->text("addresses"), ' '), value->text("etcd_version"), {}, {}};
   out.settings = (*value)["settings"];
   out.computed = (*value)["computed"];
+  out.architecture = value->text("architecture");
   if (const auto* list = (*value)["collations"].as_list()) {
     for (const JsonValue& one : *list)
       out.collations.push_back({one.boolean("icu"), one.text("locale"), one.text("version")});
@@ -104,6 +106,7 @@ std::string format_requirements(const Requirements& requirements) {
   for (const std::string& text : requirements.unchecked) unchecked.add(text);
   out.set("addresses", join(requirements.addresses, " ")).set("etcd_version", requirements.etcd_version);
   out.set("settings", requirements.settings).set("computed", requirements.computed);
+  out.set("architecture", requirements.architecture);
   out.set("collations", std::move(collations)).set("unchecked", std::move(unchecked));
   return wire::format_json_value(out, JsonStyle::compact);
 }
@@ -143,8 +146,8 @@ Result<Admission> parse_admission(std::string_view text) {
 
 Result<void> check_major_version(const NodeFile& node, const JoinRequest& request) {
   if (request.pg_major == node.pg_major || request.role != Role::data) return {};
-  return fail(Errc::invalid, fmt::format("this cluster has PostgreSQL {0}, not {1}: apt-get install postgresql-{0}",
-                                         node.pg_major, request.pg_major));
+  return fail(Errc::invalid, fmt::format("this cluster has PostgreSQL {}, not {}: {}", node.pg_major, request.pg_major,
+                                         os::install_hint(os::Package::postgres, node.pg_major)));
 }
 
 std::optional<std::string> problem_with_server_name(std::string_view name) {

@@ -42,6 +42,7 @@ struct Requirements {
   std::vector<std::string> unchecked;  // "subject: reason"
   wire::JsonValue settings = {};       // those that decide whether PostgreSQL can start; null: unknown
   wire::JsonValue computed = {};       // the parameters that pgdba sized and may lower
+  std::string architecture = {};       // of the data servers; empty: unknown
 };
 
 struct Admission {

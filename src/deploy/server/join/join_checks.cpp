@@ -41,7 +41,7 @@ std::optional<std::pair<int64_t, int64_t>> major_and_minor(const std::string& ve
 Outcome<void> compare_etcd_version(const Progress& progress, const NodeFile& node, const std::string& required) {
   const auto cluster = major_and_minor(required);
   if (!cluster) return {};
-  const std::string version = version_of_etcd(node);
+  const std::string version = etcd_version_of(node.etcd_program);
   const auto own = major_and_minor(version);
   if (!own) progress.warn(fmt::format("could not check the etcd version: {} did not report it", node.etcd_program));
   if (!own || own == cluster) return {};
@@ -86,12 +86,13 @@ std::vector<std::string> collation_mismatches(const Progress& progress, const No
 
 }  // namespace
 
-std::string version_of_etcd(const NodeFile& node) {
-  if (node.etcd_program.empty()) return "";
-  const std::string text = run_for_output({node.etcd_program, "--version"}, kQuickProgram).value_or("");
-  constexpr std::string_view kBefore = "Version: ";  // "etcd Version: 3.4.23\n…"
-  const size_t at = text.find(kBefore);
-  return at == std::string::npos ? "" : text.substr(at + kBefore.size(), text.find('\n', at) - at - kBefore.size());
+Outcome<void> compare_architecture(const std::string& own, const std::string& required) {
+  if (required.empty() || own == required) return {};
+  return give_up(Exit::refused,
+                 fmt::format("this server has the architecture {}, but the cluster's data servers have {}, and "
+                             "PostgreSQL cannot replicate between architectures. Nothing was changed",
+                             own, required),
+                 fmt::format("run the command on a server with the architecture {}", required));
 }
 
 Outcome<void> check_source_address(const Context& context, const NodeFile& node, const std::string& destination) {
@@ -110,6 +111,12 @@ Outcome<void> check_source_address(const Context& context, const NodeFile& node,
 Outcome<void> check_requirements(const Context& context, const NodeFile& node, const os::Identity& user,
                                  const Requirements& required, bool allow_collation_mismatch) {
   for (const std::string& text : required.unchecked) context.progress.warn("could not check " + text);
+  if (node.self.has_data()) {
+    if (required.architecture.empty())
+      context.progress.warn(
+          "could not check the processor architecture: the token's server runs an older version of pgdba");
+    if (auto same = compare_architecture(machine_architecture(), required.architecture); !same) return same;
+  }
   for (const std::string& address : required.addresses) {
     if (auto good = check_source_address(context, node, address); !good) return good;
   }

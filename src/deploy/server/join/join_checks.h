@@ -6,7 +6,9 @@
 
 namespace pgdba::deploy {
 
-std::string version_of_etcd(const NodeFile& node);  // of the installed program; empty: unknown
+// Data files are not portable: the order of some indexes depends on whether `char` is signed. Empty `required`:
+// unknown.
+Outcome<void> compare_architecture(const std::string& own, const std::string& required);
 
 // etcd rejects a peer whose connections come from an address that is not in its certificate.
 Outcome<void> check_source_address(const Context& context, const NodeFile& node, const std::string& destination);

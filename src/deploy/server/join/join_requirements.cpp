@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "deploy/common/programs.h"
 #include "deploy/server/join/join.h"
 #include "deploy/server/join/locales.h"
 #include "deploy/server/node_common.h"
@@ -110,6 +111,7 @@ Task<Result<Requirements>> requirements_for(net::Loop& loop, const NodeFile& nod
   }
   Result<void> compatible;
   if (request.role == Role::data) {
+    out.architecture = machine_architecture();
     compatible = co_await add_collations(loop, node, request, out);
     const auto added = co_await add_settings(loop, node, out);
     if (!added) out.unchecked.push_back("memory settings and preloaded libraries: " + added.error().text);

@@ -7,6 +7,7 @@
 #include "base/text.h"
 #include "deploy/common/programs.h"
 #include "deploy/server/servers.h"
+#include "os/packages.h"
 
 namespace pgdba::deploy {
 
@@ -46,9 +47,8 @@ Result<void> check_locales(const std::vector<std::string>& wanted, const std::ve
     return std::ranges::count(installed, plain_locale(name), plain_locale) > 0;
   });
   if (missing.empty() || installed.empty()) return {};
-  return fail(Errc::invalid,
-              fmt::format("the cluster needs the locale {}, which this server lacks (sudo apt-get install locales-all)",
-                          join(missing, " and ")));
+  return fail(Errc::invalid, fmt::format("the cluster needs the locale {}, which this server lacks ({})",
+                                         join(missing, " and "), os::install_hint(os::Package::locales)));
 }
 
 }  // namespace pgdba::deploy

@@ -4,6 +4,7 @@
 
 #include <csignal>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "deploy/common/programs.h"
 #include "deploy/config/monitoring.h"
@@ -15,6 +16,7 @@
 #include "net/log.h"
 #include "net/process.h"
 #include "os/files.h"
+#include "os/packages.h"
 
 namespace pgdba::deploy {
 
@@ -92,17 +94,18 @@ class MetricsRelay {
 };
 
 Result<net::ProcessSpec> prepare_exporter(const NodeFile& node) {
-  auto program = find_program("prometheus-postgres-exporter");
-  if (!program) program = find_program("postgres_exporter");
+  const auto program = find_postgres_exporter();
   if (!program)
-    return fail(Errc::not_found, "the exporter is not installed: sudo apt-get install prometheus-postgres-exporter");
+    return fail(Errc::not_found, "the exporter is not installed: " + os::install_hint(os::Package::postgres_exporter));
   const std::string web_config = node.in_directory("exporter-web.yml");
   net::ProcessSpec spec;
   spec.argv = {*program, fmt::format("--web.listen-address=127.0.0.1:{}", kExporterLoopbackPort),
                "--web.config.file=" + web_config, "--extend.query-path=" + node.in_directory("exporter-queries.yml"),
                "--log.level=warn"};
   // This collector of older exporters reads columns that PostgreSQL 17 has removed, and logs an error at each scrape.
-  const std::string help = node.pg_major >= 17 ? run_for_output({*program, "--help"}, 5s).value_or("") : "";
+  const std::string help = pg_has(node.pg_major, PgFeature::checkpointer_statistics)
+                               ? run_for_output({*program, "--help"}, 5s).value_or("")
+                               : "";
   if (help.find("--collector.bgwriter") != std::string::npos) spec.argv.emplace_back("--no-collector.bgwriter");
   // Access rules always admit the role from a server's address, but not from the loopback address.
   spec.env = {

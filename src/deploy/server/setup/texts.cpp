@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "deploy/common/programs.h"
 #include "deploy/config/node_files.h"
 #include "wire/json_value.h"
 
@@ -39,6 +40,13 @@ BootstrapConfig bootstrap_config(const NodeFile& node) {
     if (const int64_t value = limit(name, 0); value > 0) out.parameters.emplace_back(name, value);
   }
   if (adopted("wal_level") == "logical") out.parameters.emplace_back("wal_level", "logical");
+  return out;
+}
+
+std::vector<std::string> variables_of(const Service& service) {
+  std::vector<std::string> out;
+  if (service.name != "etcd") return out;
+  for (const auto& [name, value] : etcd_variables()) out.push_back(fmt::format("{}={}", name, value));
   return out;
 }
 
@@ -156,6 +164,7 @@ std::string unit_text(const NodeFile& node, const Service& service, const std::s
   // On SIGTERM the pooler would wait for idle clients, which an application's own pool never closes; on SIGINT only for
   // transactions.
   if (service.name == "pooler") own += "KillSignal=SIGINT\n";
+  for (const std::string& variable : variables_of(service)) own += fmt::format("Environment={}\n", variable);
   // The directories of tablespaces, archives and backups are not known in advance, so only /usr, /boot, /etc and the
   // home directories are protected.
   const char* system = service.keeps_children ? "full" : "strict";
@@ -216,6 +225,7 @@ Spec supervised_spec(const NodeFile& node, const Service& service) {
   Spec spec;
   spec.name = service.name;
   spec.argv = service.argv;
+  spec.variables = variables_of(service);
   spec.folder = node.in_state("work/") + service.name;
   spec.log = node.in_state("log/") + service.name + ".log";
   return spec;
