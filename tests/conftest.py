@@ -1,4 +1,4 @@
-"""Adds the options --suite and --results to pytest."""
+"""Adds the options --suite, --also and --results to pytest."""
 from runner.plugin import pytest_addoption, pytest_collection_modifyitems, pytest_configure  # noqa: F401
 
 # These are programs that CTest runs (tests/CMakeLists.txt).

@@ -14,9 +14,9 @@ import pytest
 from runner import children, machine, main, parts, stages
 from runner.frameworks import CTest, Pytest
 from runner.results import Result
-from runner.schedules import ScheduleError, Schedules
+from runner.schedules import Entry, ScheduleError, Schedules
 from runner.session import Session
-from runner.suites import GROUPS, SUITES, Command, Suite
+from runner.suites import GROUPS, NEWEST_VERSION_SAMPLES, SUITES, Command, Suite
 
 TESTS = pathlib.Path(__file__).resolve().parent
 
@@ -56,6 +56,13 @@ def test_no_file_imports_a_test_file():
 
 def test_every_schedule_is_run_by_a_make_target():
     assert set(Schedules().suites()) <= {*GROUPS["full"], *GROUPS["check-all"]}
+
+
+def test_every_supported_version_has_a_part_and_its_samples_exist(all_tests):
+    table = (TESTS.parent / "src/base/postgres_versions.h").read_text()
+    assert sorted(GROUPS["long-versions"]) == [f"long-versions-{major}" for major in re.findall(r'^    \{(\d+), "', table, re.M)]
+    for sample in NEWEST_VERSION_SAMPLES:
+        assert any(map(Entry("", sample).matches, all_tests)), sample
 
 
 def test_every_promise_of_the_readme_has_a_test_in_ci(all_tests):

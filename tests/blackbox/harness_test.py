@@ -11,14 +11,13 @@ import pytest
 from harness import ports, processes
 from harness.client import Session, Unreachable, ask
 from harness.journal import Endpoints, Journal, Write, second_primary
+from harness.postgres import BIN
 from harness.probe import PrimaryProbe
 from harness.promises import BrokenPromise
 from harness.servers import Etcd, Server, as_user, kill_everything_below
 from harness.waiting import wait_until
 
 
-BIN = max((path for path in [f"/usr/lib/postgresql/{major}/bin" for major in range(13, 19)] if os.path.exists(f"{path}/postgres")),
-          default="")
 USER = "postgres" if os.geteuid() == 0 else None
 
 

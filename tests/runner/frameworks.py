@@ -54,7 +54,7 @@ class Pytest:
         # A restarted worker would run the test that crashed it a second time.
         xdist = [*self.parallel, "--dist=loadfile", "--max-worker-restart=0"] if self.parallel else []
         # xdist does not say which file is missing.
-        if missing := [name for name in self.selection if name.endswith(".py") and not (self.directory / name).exists()]:
+        if missing := [name for name in self.selection if name.endswith(".py") and not name.startswith("-") and not (self.directory / name).exists()]:
             return [Result(f"{name} does not exist", "failed") for name in missing]
         return self._run([*xdist, "--durations=10", *self.selection])
 

@@ -10,11 +10,12 @@ import time
 import pytest
 
 from .results import UNFINISHED, Result
-from .schedules import ScheduleError, Schedules
+from .schedules import Entry, ScheduleError, Schedules
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--suite", action="append", default=[], help="run only the tests of this file in tests/schedules/; may be repeated")
+    parser.addoption("--also", action="append", default=[], help="with --suite, also run the tests that match this line of a schedule")
     parser.addoption("--results", help="append the result of each test to this file, as a line of JSON")
 
 
@@ -33,8 +34,9 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if suites := config.getoption("suite"):
         schedules = Schedules()
+        samples = [Entry("", pattern) for pattern in config.getoption("also")]
         try:
-            items[:] = [item for item in items if schedules.suite_of(item.nodeid) in suites]
+            items[:] = [item for item in items if schedules.suite_of(item.nodeid) in suites or any(entry.matches(item.nodeid) for entry in samples)]
         except ScheduleError as error:
             raise pytest.UsageError(str(error)) from None
 

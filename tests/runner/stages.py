@@ -12,6 +12,8 @@ The Compose tests cannot share stage 3: the kernel gives all containers together
 from __future__ import annotations
 
 import contextlib
+import os
+import subprocess
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Callable, Iterator
 
@@ -51,6 +53,15 @@ def build_programs(session: Session, suites: list[Suite]) -> bool:
     return not programs or session.command(f"release build of {' and '.join(programs)}", "tools/build", "release", *programs)
 
 
+def version_environment(suites: list[Suite]) -> dict[str, str]:
+    """Selects the PostgreSQL version of a part, and a pgBackRest that supports it."""
+    def directory_of(name: str) -> str:
+        return subprocess.check_output([machine.ROOT / "tools" / "postgres-version", name], text=True).strip()
+
+    major = max(suite.postgres for suite in suites)
+    return {"PGDBA_POSTGRES_BIN": directory_of(str(major)), "PATH": f"{directory_of('pgbackrest')}:{os.environ['PATH']}"} if major else {}
+
+
 def black_box(session: Session, suites: list[Suite], short_lease: bool) -> bool:
     """Returns false if the schedules have no test of this kind."""
     schedules = [suite.schedule for suite in suites if suite.schedule]
@@ -58,9 +69,11 @@ def black_box(session: Session, suites: list[Suite], short_lease: bool) -> bool:
     if not schedules:
         return True
     workers = min(machine.JOBS, 2) if on_disk else machine.JOBS if short_lease else machine.WORKERS
-    selection = ["-m", "short_lease" if short_lease else "not short_lease", *SCHEDULES.selection(schedules)]
+    samples = [test for suite in suites for test in suite.samples]
+    selection = ["-m", "short_lease" if short_lease else "not short_lease", *(f"--also={test}" for test in samples), *SCHEDULES.selection(schedules)]
+    selection += [file for file in dict.fromkeys(test.partition("::")[0] for test in samples) if file not in selection]
     with machine.data_directory(in_memory=not on_disk) as directory:
-        tests = Pytest(selection, ["-n", str(workers)], environment={"PGDBA_TEST_DIR": directory})
+        tests = Pytest(selection, ["-n", str(workers)], environment={"PGDBA_TEST_DIR": directory, **version_environment(suites)})
         if tests.selects_nothing():
             return False
         session.tests(f"black-box tests{' with a short lease' if short_lease else ''} ({', '.join(schedules)})", tests)

@@ -39,6 +39,8 @@ class Suite:
     analyses: Sequence[Command] = ()                    # they only compute, and have no deadline
     unit_tests: Sequence[UnitTests] = ()
     commands: Sequence[Command] = ()                    # they run last, and may use the builds of the unit tests
+    postgres: int = 0                                   # the black-box tests use this version instead of the installed one
+    samples: Sequence[str] = ()                         # further black-box tests, which belong to other schedules
     runs_manual: bool = False                           # its result also depends on the commands in docs/
 
     def programs(self) -> list[str]:
@@ -97,6 +99,22 @@ LONG_SIMULATIONS = [
     [simulation("10,000 simulator seeds with transaction recovery", "--focus recovery --seeds 10000"),
      simulation("2,000 simulator seeds with two members", "--focus pair --seeds 2000")],
 ]
+POSTGRES_VERSIONS = range(13, 20)
+NEWEST_VERSION_SAMPLES = [
+    "blackbox/upgrade/versions_test.py",
+    "blackbox/recovery/recovery_crashes_test.py::test_three_crashes",
+    "blackbox/backup/backup_guarantees_test.py::test_limits_overrides_queue_and_damage",
+    "blackbox/backup/backup_test.py::test_in_place_all_members_follow_also_one_that_was_away",
+    "blackbox/ha/primary_starts_test.py",
+    "blackbox/pooler/pooler_differential_test.py::test_with_transaction_recovery",
+    "blackbox/pooler/pooler_differential_test.py::test_outcomes_after_cuts",
+]
+
+
+def long_version(major: int) -> Suite:
+    samples = NEWEST_VERSION_SAMPLES if major == POSTGRES_VERSIONS[-1] else []
+    preparations = [Command(f"programs: {name}", "tools/postgres-version", name) for name in (str(major), "pgbackrest")]
+    return Suite("test", machine.lacks_micromamba, preparations, schedule="quick", postgres=major, samples=samples)
 
 
 def long_schedule(name: str) -> Suite:
@@ -111,6 +129,7 @@ LONG = {
     **{f"long-lint-{number}": Suite("lint", analyses=[Command(f"{directories}, each file compiled alone", "tools/compile-alone", *directories.split())])
        for number, directories in enumerate(LONG_COMPILATIONS, 2)},
     **{name: long_schedule(name) for name in SCHEDULES.suites() if name.startswith("long-")},
+    **{f"long-versions-{major}": long_version(major) for major in POSTGRES_VERSIONS},
     "long-image": Suite("all", machine.lacks_docker, runs_manual=True,
                         compose=ComposeTests("the Compose guide with an image compiled from source", ["compose/guide_test.py"], binary="compiled")),
     **{f"long-sim-{number}": Suite("test", simulations=steps) for number, steps in enumerate(LONG_SIMULATIONS, 1)},

@@ -46,6 +46,8 @@ def numbers(row):
 
 
 def values_of(row):
+    if row["name"] == "standard_conforming_strings" and row["major"] >= "19":  # it rejects the other value
+        return ("on", "true", "YES")
     if row["vartype"] == "bool":
         return BOOLEANS
     if row["vartype"] == "enum":
@@ -58,6 +60,7 @@ def values_of(row):
 
 def read_settings(connection):
     """By name. Settings of loadable modules are left out, because they exist only after the module is loaded."""
-    rows = connection.table("select name, setting, vartype, context, unit, min_val, max_val, array_to_string(enumvals, ',') as choices"
+    rows = connection.table("select name, setting, vartype, context, unit, min_val, max_val, array_to_string(enumvals, ',') as choices,"
+                            " current_setting('server_version_num')::int / 10000 as major"
                             " from pg_settings where context in ('user', 'superuser') and name not like '%.%' order by name")
     return {row["name"]: Setting(row["name"], values_of(row), row["context"] == "superuser") for row in rows}

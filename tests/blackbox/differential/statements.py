@@ -62,7 +62,8 @@ class Statements:
     def __init__(self, random, families, catalog, superuser_client):
         self.random, self.families, self.seeded_values = random, families, catalog.seeded_values
         settable = [setting for setting in catalog.settings.values() if superuser_client or not setting.superuser]
-        self.focus = random.sample(settable, 4) + [catalog.settings[name] for name in random.sample(INFLUENTIAL, 3)]
+        influential = [name for name in INFLUENTIAL if name in catalog.settings]
+        self.focus = random.sample(settable, 4) + [catalog.settings[name] for name in random.sample(influential, 3)]
         self.focus.append(catalog.settings[random.choice(INFLUENTIAL[:4])])
         if "syntax" in families:
             self.focus.append(catalog.settings["standard_conforming_strings"])

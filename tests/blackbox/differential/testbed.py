@@ -8,7 +8,7 @@ import dataclasses
 import os
 
 from harness.cluster import PROGRAM
-from harness.pooler import CHOSEN_BIN, Pooler, answers, open_folder, running_postgres
+from harness.pooler import BIN, Pooler, answers, open_folder, running_postgres
 from harness.servers import Server
 from harness.waiting import wait_until
 from harness.wire import Wire
@@ -119,7 +119,7 @@ class Testbed:
 
 
 @contextlib.contextmanager
-def running_testbed(binaries=CHOSEN_BIN, program=PROGRAM, pooled=True, seconds=20, recovery="off", tracking=None):
+def running_testbed(binaries=BIN, program=PROGRAM, pooled=True, seconds=20, recovery="off", tracking=None):
     with running_postgres(*SERVER_SETTINGS, binaries=binaries) as postgres, open_folder() as directory:
         postgres.sql(f"create database {schema.DATABASE}")
         pooler = None

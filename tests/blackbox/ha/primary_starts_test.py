@@ -9,7 +9,6 @@ import pytest
 
 from harness.client import Session
 from harness.journal import Journal
-from harness.pooler import CHOSEN_BIN
 from harness.waiting import stays, wait_until
 
 
@@ -17,7 +16,7 @@ from harness.waiting import stays, wait_until
 def start_cluster(make_cluster):
     def start(**options):
         cluster = make_cluster(**options)
-        cluster.up("--pg-bin-dir", CHOSEN_BIN)
+        cluster.up()
         return cluster
     return start
 

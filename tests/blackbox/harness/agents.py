@@ -1,5 +1,4 @@
 """Agents and PostgreSQL servers that a test configures itself, on one etcd member."""
-import glob
 import json
 import os
 import pwd
@@ -12,11 +11,11 @@ from . import ports, processes
 from .client import ask
 from .cluster import PROGRAM
 from .journal import Endpoints
+from .postgres import OLDEST_BIN as BIN
 from .servers import Etcd, Server, as_user, http, kill_everything_below
 from .waiting import wait_until
 
 USER = "postgres" if os.geteuid() == 0 else None
-BIN = min(glob.glob("/usr/lib/postgresql/*/bin"), key=lambda path: int(path.split("/")[4]), default="")
 TRUST = ["local all all trust", "host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"]
 
 

@@ -16,6 +16,7 @@ import weakref
 from . import ports, processes
 from .client import Session, Unreachable, ask
 from .journal import Endpoints, same_everywhere
+from .postgres import SELECTED_BIN
 from .promises import promise
 from .servers import as_user, http, kill_everything_below
 from .tree import ROOT
@@ -162,6 +163,8 @@ class Cluster:
         return result
 
     def up(self, *more, seconds=120, code=0):
+        if SELECTED_BIN and not {"--pg-bin-dir", "--docker"} & set(more) and not os.path.exists(os.path.join(self.data_dir, "cluster.json")):
+            more = (*more, "--pg-bin-dir", SELECTED_BIN)
         result = self.run("up", "--name", self.name, "--data-dir", self.data_dir, "--port-offset", self.offset, "--nodes",
                           self.nodes_wanted, "--profile", self.profile, "-o", "json", *more, seconds=seconds, code=code)
         if code == 0:

@@ -2,7 +2,6 @@
 
 Both agents need the same PostgreSQL, so Patroni's package is taken from the Debian tree and run on the host.
 """
-import glob
 import json
 import os
 import pathlib
@@ -17,6 +16,7 @@ from .cluster import PROGRAM
 from .journal import Endpoints
 from .patroni import PatroniCluster
 from .ports import free_ports
+from .postgres import BIN
 from .servers import Etcd, Server, as_user, http
 from .waiting import wait_until
 
@@ -57,7 +57,7 @@ class MixedCluster(PatroniCluster):
             "watchdog": {"mode": "off"},
             "postgresql": {
                 "listen": f"127.0.0.1:{port}", "connect_address": f"127.0.0.1:{port}", "data_dir": f"{directory}/data",
-                "bin_dir": max(glob.glob("/usr/lib/postgresql/*/bin")), "pgpass": f"{directory}/pgpass",
+                "bin_dir": BIN, "pgpass": f"{directory}/pgpass",
                 "pg_hba": ["host all all 127.0.0.1/32 scram-sha-256", f"host replication replicator 127.0.0.1/32 {self.replication_auth}"],
                 "authentication": {"superuser": {"username": "postgres", "password": PASSWORD},
                                    "replication": {"username": "replicator", "password": PASSWORD}},

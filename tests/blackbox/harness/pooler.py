@@ -15,14 +15,11 @@ from psycopg.conninfo import make_conninfo
 
 from . import ports, tree
 from .cluster import PROGRAM, fresh_folder
+from .postgres import BIN
 from .servers import Server, as_user, kill_everything_below
 from .waiting import wait_until
 from .wire import Wire
 
-BIN = max((path for path in [f"/usr/lib/postgresql/{major}/bin" for major in range(13, 19)] if os.path.exists(f"{path}/postgres")),
-          default="")
-# For the tests that compare the pooler with direct connections, which can run on any PostgreSQL version.
-CHOSEN_BIN = os.environ.get("PGDBA_POSTGRES_BIN") or BIN
 USER = "postgres" if os.geteuid() == 0 else None
 SUPERUSER = "postgres"
 # For [pgbouncer]. Root starts the pooler, which then gives it up: the clone may lie where this user may not read.

@@ -6,7 +6,7 @@ import pytest
 
 from differential.program import Bind
 
-from .pooler import CHOSEN_BIN, Pooler, open_folder, running_postgres
+from .pooler import Pooler, open_folder, running_postgres
 from .waiting import wait_until
 from .wire import SYNC, Failed, Wire, execute, query
 
@@ -52,7 +52,7 @@ class Site:
 
 @pytest.fixture(scope="module")
 def postgres():
-    with running_postgres("autovacuum=off", f"max_connections={MAX_CONNECTIONS}", binaries=CHOSEN_BIN) as server:
+    with running_postgres("autovacuum=off", f"max_connections={MAX_CONNECTIONS}") as server:
         server.sql("create database test")
         server.sql("".join(f"create role {name} login;" for name in TENANTS))
         yield server

@@ -4,6 +4,7 @@ import os
 import pathlib
 import shutil
 import subprocess
+import sys
 
 import pytest
 
@@ -20,7 +21,7 @@ def need(program, packages):
 
 
 def python(directory, file):
-    return ["/usr/bin/python3", CLIENTS / file]
+    return [sys.executable, CLIENTS / file]
 
 
 def script(interpreter, package=None):

@@ -11,6 +11,7 @@ import time
 
 import psycopg
 import psycopg2
+import sys
 import pytest
 from harness import ports
 from harness.pooler import BIN, USER, Pooler, open_folder, running_postgres
@@ -291,7 +292,7 @@ def test_who_may_do_what(bench):
         psycopg2.connect(bench.dsn(user="pgbouncer"))
     if os.geteuid() == 0:
         program = f"import psycopg2; psycopg2.connect('host={bench.folder} port={bench.port} user=pgbouncer dbname=pgbouncer')"
-        assert subprocess.run(["/usr/bin/python3", "-c", program], capture_output=True, **as_user("nobody")).returncode == 1
+        assert subprocess.run([sys.executable, "-c", program], capture_output=True, **as_user("nobody")).returncode == 1
 
 
 def test_who_looks_at_the_console_is_counted_and_limited(bench):

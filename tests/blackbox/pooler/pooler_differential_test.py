@@ -8,6 +8,7 @@ import itertools
 import os
 import re
 import shutil
+import sys
 
 import pytest
 
@@ -19,7 +20,7 @@ from differential.outcomes import search as outcome_search, testbed as outcome_t
 from differential.search import search
 from differential.shrinker import shrink
 from differential.testbed import running_testbed
-from harness.pooler import CHOSEN_BIN
+from harness.pooler import BIN
 from harness.tree import ROOT
 from harness.upgrades import programs
 
@@ -36,13 +37,13 @@ def binaries_of(major):
     return programs(major)
 
 
-def check_seeds(seeds, seconds, pooled=True, recovery="off", only=None, binaries=CHOSEN_BIN):
+def check_seeds(seeds, seconds, pooled=True, recovery="off", only=None, binaries=BIN):
     excluded = EXCLUDED_FAMILIES if pooled else ()
     with running_testbed(binaries, pooled=pooled, recovery=recovery) as testbed:
         findings = search(testbed, seeds, seconds, only or tuple(family for family in FAMILIES if family not in excluded))
     if findings.groups:
         selection = f"--only {','.join(only)}" if only else f"--without {','.join(excluded)}" if pooled else "--direct"
-        command = f"/usr/bin/python3 tests/blackbox/differential --seeds SEED --postgres {binaries} {selection}"
+        command = f"{sys.executable} tests/blackbox/differential --seeds SEED --postgres {binaries} {selection}"
         pytest.fail(f"{findings}\nTo repeat it: {command} --recovery {recovery}", pytrace=False)
     print(findings.summary())
     assert findings.steps > 0
@@ -56,11 +57,11 @@ def check_programs(fixed_programs):
     assert testbed.compared_steps > sum(len(each.steps) for each in fixed_programs), "steps were skipped"
 
 
-def check_outcomes(seeds, seconds, binaries=CHOSEN_BIN):
+def check_outcomes(seeds, seconds, binaries=BIN):
     with outcome_testbed.running_testbed(binaries) as testbed:
         findings = outcome_search.search(testbed, seeds, seconds)
     if findings.groups:
-        pytest.fail(f"{findings}\nTo repeat it: /usr/bin/python3 tests/blackbox/differential/outcomes --seeds SEED --postgres {binaries}", pytrace=False)
+        pytest.fail(f"{findings}\nTo repeat it: {sys.executable} tests/blackbox/differential/outcomes --seeds SEED --postgres {binaries}", pytrace=False)
     print(findings.summary())
     assert findings.recoveries["retried"] > 0, "no transaction was recovered"
 

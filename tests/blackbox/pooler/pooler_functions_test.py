@@ -11,6 +11,7 @@ import psycopg
 import pytest
 
 from harness.pooler import Pooler, open_folder, running_postgres
+from harness.postgres import HAS_ESCAPE_STRINGS
 from harness.relay import Relay
 from harness.server_traffic import measure, wait_unchecked
 from harness.waiting import stays, wait_until
@@ -122,6 +123,8 @@ PATHS = {
     "cast": CAST + ";" + entry("perform 1::c_@"),
     "cast in an assignment": CAST + " as assignment; create table t_@ (c c_@);" + entry("insert into t_@ values (1)"),
 }
+if not HAS_ESCAPE_STRINGS:
+    del PATHS["strings with escapes"]
 OVERLOADING = list(PATHS)[list(PATHS).index("operator"):]
 CASES = [(path, state) for path in PATHS for state in ("setting", "lock")] + [("nested call", state) for state in list(STATES)[2:]]
 COMMON = """
@@ -255,7 +258,7 @@ def test_a_call_extends_the_check_to_the_event_triggers_of_its_transaction(postg
 def test_definitions_do_not_depend_on_the_strings_of_the_first_caller(postgres, relay, pooler):
     call = f"select enter_{create_objects(postgres, PATHS['view'])}()"
     with Wire(pooler.port, "joe") as first, Wire(pooler.port, "joe") as caller, Wire(pooler.port, "joe") as other:
-        first.sql("set standard_conforming_strings = off")
+        first.sql(f"set standard_conforming_strings = {not HAS_ESCAPE_STRINGS}")
         first.sql(f"{call} where false")
         wait_unchecked(relay, caller, "select harmless()")
         assert_state_stays(caller, [other], call)

@@ -10,7 +10,8 @@ import psycopg
 import pytest
 
 from harness import scenarios
-from harness.pooler import CHOSEN_BIN, running_postgres
+from harness.pooler import running_postgres
+from harness.postgres import HAS_ESCAPE_STRINGS
 from harness.scenarios import MAX_CONNECTIONS, TENANTS, login_outcome, notifications, outcome, run, running_pooler, site
 from harness.waiting import stays, wait_until
 from harness.wire import SYNC, Failed, bind, execute, message, parse, query
@@ -50,6 +51,8 @@ PARSE_SETTINGS = {
     "transform_null_equals": ("select null::int = null", {"on": "t", "off": None}),
     "client_encoding": ("select length('é')", {"LATIN1": "2", "UTF8": "1"}),
 }
+if not HAS_ESCAPE_STRINGS:
+    del PARSE_SETTINGS["standard_conforming_strings"]
 
 
 @pytest.mark.parametrize("name", PARSE_SETTINGS)
@@ -381,7 +384,7 @@ def test_idle_servers_of_other_pools_give_way(same):
 
 
 def test_connected_client_continues_or_fails_at_once_after_a_password_change(program):
-    with running_postgres(binaries=CHOSEN_BIN) as server, contextlib.ExitStack() as stack:
+    with running_postgres() as server, contextlib.ExitStack() as stack:
         server.sql("create role shop login password 'first'; alter role postgres password 'secret'")
         server.rules("host all all 127.0.0.1/32 scram-sha-256")
         threads = stack.enter_context(ThreadPoolExecutor())
@@ -406,7 +409,7 @@ def test_connected_client_continues_or_fails_at_once_after_a_password_change(pro
     ({"client_encoding": "unicode"}, "client_encoding", "UTF8"),
     ({"client_encoding": "utf-8"}, "client_encoding", "UTF8"),
     ({"options": "--intervalstyle=ISO_8601"}, "IntervalStyle", "iso_8601"),
-    ({"standard_conforming_strings": "no"}, "standard_conforming_strings", "off"),
+    ({"standard_conforming_strings": "no" if HAS_ESCAPE_STRINGS else "yes"}, "standard_conforming_strings", "off" if HAS_ESCAPE_STRINGS else "on"),
 ], ids=["iso", "german", "timezone", "unicode", "utf-8", "intervalstyle", "boolean"])
 def test_startup_settings_are_reported_in_postgresqls_spelling(same, parameters, name, value):
     def scenario(at):

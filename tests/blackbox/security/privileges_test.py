@@ -6,13 +6,15 @@ import subprocess
 
 import pytest
 
+from harness.postgres import BIN
+
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to change the user")
 
 
 def test_child_programs_keep_no_id_of_root(make_cluster):
     """The real user remained root, so the loader ignored $ORIGIN. The supplementary groups were root's too."""
     cluster = make_cluster()
-    installed = max(pathlib.Path("/usr/lib/postgresql").glob("*/bin/initdb")).parent
+    installed = pathlib.Path(BIN)
     directory, record = pathlib.Path(cluster.base, "wrapped"), pathlib.Path(cluster.base, "ids")
     directory.mkdir()
     directory.chmod(0o755)

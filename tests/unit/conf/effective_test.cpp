@@ -24,6 +24,11 @@ EffectiveParameters effective(Parameters mine, Parameters dynamic, int version =
   return effective_parameters(local(std::move(mine)), config, version);
 }
 
+TEST(Effective, the_default_lock_limit_depends_on_the_version) {
+  EXPECT_EQ(effective({}, {}, 180000).parameters.at("max_locks_per_transaction"), "64");
+  EXPECT_EQ(effective({}, {}, 190000).parameters.at("max_locks_per_transaction"), "128");
+}
+
 TEST(Effective, defaults) {
   auto e = effective({}, {});
   EXPECT_EQ(e.parameters, (Parameters{{"listen_addresses", "127.0.0.1,::1"},

@@ -336,11 +336,13 @@ const std::vector<Example> kExamples = {
     {"version", kCluster, {{"programs", "a 1.0, b 1.1"}}, Urgency::advice, {{"programs", ""}}, "b 1.1"},
     {"version", kCluster, {{"servers", "a 15.1, b 15.9"}}, Urgency::advice, {{"servers", ""}}, "b 15.9"},
     {"version", nullptr, {{"major", "13"}, {"ends", "2025-11-13"}}, Urgency::advice, {}, "PostgreSQL 13"},
+    {"version", nullptr, {{"major", "99"}, {"supported", "13 to 19"}}, Urgency::soon, {}, "PostgreSQL 99 is newer"},
 };
 
 Fact fact_of(const Values& values) {
   Fact out("b");
   out.set("flag", " --name x").set("start", "pgdba start b").set("logs", "pgdba logs b").set("psql", "pgdba psql --");
+  for (const char* hint : {"find_newer_etcd", "update_postgres", "list_postgres_versions"}) out.set(hint, "a command");
   for (const auto& [name, value] : values) out.set(name, std::string(value));
   return out;
 }

@@ -23,18 +23,11 @@
 #include <vector>
 
 #include "base/time.h"
+#include "unit/postgres_bin.h"
 #include "unit/timing.h"
 
 namespace pgdba::test {
 
-// Debian 12 brings PostgreSQL 15, Debian 13 brings 17; a machine may have another one already.
-inline std::string find_bin() {
-  for (const char* major : {"15", "17", "18", "16", "14", "13"}) {
-    std::string folder = std::string("/usr/lib/postgresql/") + major + "/bin";
-    if (std::filesystem::exists(folder + "/postgres")) return folder;
-  }
-  return "/usr/lib/postgresql/15/bin";  // its absence will be named by whoever runs it
-}
 inline const std::string kBin = find_bin();
 
 inline BootTime now() {

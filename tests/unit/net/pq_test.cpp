@@ -15,20 +15,13 @@
 #include "net/port.h"
 #include "net/process.h"
 #include "unit/net/free_port.h"
+#include "unit/postgres_bin.h"
 #include "unit/timing.h"
 
 namespace pgdba::net {
 namespace {
 
-// Debian's place; 15 where several are installed.
-std::string find_bin() {
-  for (const char* major : {"15", "17", "18", "16", "14", "13"}) {
-    std::string dir = "/usr/lib/postgresql/" + std::string(major) + "/bin/";
-    if (access((dir + "initdb").c_str(), X_OK) == 0) return dir;
-  }
-  return "no PostgreSQL below /usr/lib/postgresql: ";
-}
-const std::string bin = find_bin();
+const std::string bin = test::find_bin() + "/";
 
 // One server for all tests of this file's process.
 struct Server {

@@ -36,6 +36,13 @@ TEST(StartSettings, AStandbyTakesTheGreaterOfConfiguredAndItsPrimarys) {
   EXPECT_TRUE(leader.raised.empty());
 }
 
+TEST(StartSettings, Version19HasOtherDefaultsAndNeedsNoLogicalWalLevel) {
+  const Parameters configured = {{"wal_level", "replica"}};
+  const StartFacts facts = {.logical_slot = true, .major = 19};
+  EXPECT_EQ(start_settings(configured, control({{"max_locks_per_transaction", "100"}}), facts, false).values,
+            configured);
+}
+
 TEST(StartSettings, WhatLiesInTheDataDirectoryCounts) {
   const Parameters configured = {
       {"max_prepared_transactions", "0"}, {"max_replication_slots", "4"}, {"wal_level", "replica"}};

@@ -19,6 +19,17 @@ TEST(PoolParameters, equal_sets_are_one_object) {
   EXPECT_NE(space.with(a, zone, ""), a);
 }
 
+TEST(PoolParameters, values_that_postgresql_19_rejects_may_fail) {
+  ParameterSpace space({});
+  const auto may_fail = [&](const char* name, const char* value) {
+    return ParameterSpace::may_fail(*space.empty(), *space.with(space.empty(), *space.index_of(name), value));
+  };
+  EXPECT_TRUE(may_fail("standard_conforming_strings", "off"));
+  EXPECT_TRUE(may_fail("client_encoding", "MULE_INTERNAL"));
+  EXPECT_FALSE(may_fail("standard_conforming_strings", "on"));
+  EXPECT_FALSE(may_fail("client_encoding", "LATIN1"));
+}
+
 TEST(PoolParameters, no_two_sets_share_a_key) {
   ParameterSpace space({"x", "y"});
   const auto set = [&](std::string_view x, std::string_view y) {

@@ -57,6 +57,14 @@ TEST(PoolEffect, assigns_an_id_only_before_a_leading_write) {
   EXPECT_EQ(effect_of("lock t").access, Access::read);
 }
 
+TEST(PoolEffect, a_wait_for_a_standby_is_a_read) {
+  EXPECT_EQ(effect_of("wait for lsn '0/1'"), kRead);
+  EXPECT_EQ(effect_of("WAIT FOR LSN '0/1' WITH (timeout '1s', MODE 'standby_flush')"), kRead);
+  for (const char* text :
+       {"wait for lsn '0/1' with (mode 'PRIMARY_FLUSH')", "wait for lsn '0/1' with (mode primary_flush)", "repack t"})
+    EXPECT_EQ(effect_of(text), (Effect{Control::standalone, Access::may_write})) << text;
+}
+
 TEST(PoolStarts, an_id_is_judged_by_the_later_boundaries) {
   EXPECT_EQ(validity_of(725, "a", "a:3"), IdValidity::same_start);
   EXPECT_EQ(validity_of(724, "a", "a:-,b:725"), IdValidity::earlier_start);

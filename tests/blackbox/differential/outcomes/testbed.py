@@ -11,7 +11,7 @@ import signal
 
 from harness import wire
 from harness.cluster import PROGRAM
-from harness.pooler import CHOSEN_BIN, Pooler, console, open_folder, running_postgres
+from harness.pooler import BIN, Pooler, console, open_folder, running_postgres
 from harness.waiting import wait_until
 
 from ..arguments import TRACKING_VALUES
@@ -150,7 +150,7 @@ def record_crash_warning(postgres):
 
 
 @contextlib.contextmanager
-def running_testbed(binaries=CHOSEN_BIN, program=PROGRAM, tracking=TRACKING_VALUES, clients=2):
+def running_testbed(binaries=BIN, program=PROGRAM, tracking=TRACKING_VALUES, clients=2):
     with contextlib.ExitStack() as stack:
         postgres = stack.enter_context(running_postgres(*SERVER_SETTINGS, binaries=binaries))
         crash_warning = record_crash_warning(postgres)
