@@ -12,7 +12,6 @@ The Compose tests cannot share stage 3: the kernel gives all containers together
 from __future__ import annotations
 
 import contextlib
-import os
 import subprocess
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Callable, Iterator
@@ -20,7 +19,7 @@ from typing import Any, Callable, Iterator
 from . import children, docker, machine
 from .frameworks import CTest, Pytest
 from .session import Session
-from .suites import SCHEDULES, Command, Suite, UnitTests
+from .suites import NEWEST_FOR_INSTALLED_PGBACKREST, SCHEDULES, Command, Suite, UnitTests
 
 Submit = Callable[..., Future[Any]]
 
@@ -53,13 +52,17 @@ def build_programs(session: Session, suites: list[Suite]) -> bool:
     return not programs or session.command(f"release build of {' and '.join(programs)}", "tools/build", "release", *programs)
 
 
-def version_environment(suites: list[Suite]) -> dict[str, str]:
-    """Selects the PostgreSQL version of a part, and a pgBackRest that supports it."""
+def version_wrapper(suites: list[Suite]) -> list[str]:
+    """The command that selects the PostgreSQL version of a part, and a pgBackRest that supports it."""
     def directory_of(name: str) -> str:
         return subprocess.check_output([machine.ROOT / "tools" / "postgres-version", name], text=True).strip()
 
     major = max(suite.postgres for suite in suites)
-    return {"PGDBA_POSTGRES_BIN": directory_of(str(major)), "PATH": f"{directory_of('pgbackrest')}:{os.environ['PATH']}"} if major else {}
+    wrapper = ["env", f"PGDBA_POSTGRES_BIN={directory_of(str(major))}"] if major else []
+    if major > NEWEST_FOR_INSTALLED_PGBACKREST:
+        # Agents have a fixed PATH. The mount is visible only to the tests.
+        wrapper += ["unshare", "--mount", "sh", "-c", 'mount --bind "$0/pgbackrest" /usr/bin/pgbackrest && exec "$@"', directory_of("pgbackrest")]
+    return wrapper
 
 
 def black_box(session: Session, suites: list[Suite], short_lease: bool) -> bool:
@@ -73,7 +76,7 @@ def black_box(session: Session, suites: list[Suite], short_lease: bool) -> bool:
     selection = ["-m", "short_lease" if short_lease else "not short_lease", *(f"--also={test}" for test in samples), *SCHEDULES.selection(schedules)]
     selection += [file for file in dict.fromkeys(test.partition("::")[0] for test in samples) if file not in selection]
     with machine.data_directory(in_memory=not on_disk) as directory:
-        tests = Pytest(selection, ["-n", str(workers)], environment={"PGDBA_TEST_DIR": directory, **version_environment(suites)})
+        tests = Pytest(selection, ["-n", str(workers)], version_wrapper(suites), environment={"PGDBA_TEST_DIR": directory})
         if tests.selects_nothing():
             return False
         session.tests(f"black-box tests{' with a short lease' if short_lease else ''} ({', '.join(schedules)})", tests)

@@ -100,6 +100,7 @@ LONG_SIMULATIONS = [
      simulation("2,000 simulator seeds with two members", "--focus pair --seeds 2000")],
 ]
 POSTGRES_VERSIONS = range(13, 20)
+NEWEST_FOR_INSTALLED_PGBACKREST = 15  # of Debian 12
 NEWEST_VERSION_SAMPLES = [
     "blackbox/upgrade/versions_test.py",
     "blackbox/recovery/recovery_crashes_test.py::test_three_crashes",
@@ -113,8 +114,11 @@ NEWEST_VERSION_SAMPLES = [
 
 def long_version(major: int) -> Suite:
     samples = NEWEST_VERSION_SAMPLES if major == POSTGRES_VERSIONS[-1] else []
-    preparations = [Command(f"programs: {name}", "tools/postgres-version", name) for name in (str(major), "pgbackrest")]
-    return Suite("test", machine.lacks_micromamba, preparations, schedule="quick", postgres=major, samples=samples)
+    replaces_pgbackrest = major > NEWEST_FOR_INSTALLED_PGBACKREST
+    names = [str(major), *(["pgbackrest"] if replaces_pgbackrest else [])]
+    preparations = [Command(f"programs: {name}", "tools/postgres-version", name) for name in names]
+    obstacle = lacks_root_or_micromamba if replaces_pgbackrest else machine.lacks_micromamba
+    return Suite("test", obstacle, preparations, schedule="quick", postgres=major, samples=samples)
 
 
 def long_schedule(name: str) -> Suite:

@@ -1,13 +1,14 @@
 """What differs in PostgreSQL 19, and versions that pgdba does not support."""
 import os
 import pathlib
+import subprocess
 
 import psycopg
 import pytest
 
 from harness.commands import configure, log, manage
 from harness.postgres import BIN
-from harness.upgrades import check_members, programs, to, upgrade, writers
+from harness.upgrades import check_members, major, programs, to, upgrade, writers
 from harness.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)
@@ -42,7 +43,7 @@ def test_upgrade_refuses_an_unknown_version(old):
     cluster = old(19, nodes=1)
     for arguments in (("--pg-bin-dir", future_programs(cluster)), ("--to", 99)):
         assert UNKNOWN in upgrade(cluster, *arguments, "--without-backup", code=3).err
-    check_members(cluster, 19)
+    assert major(cluster.wait_healthy()) == 19
 
 
 @pytest.mark.parametrize("configured, expected", [(None, "128"), (100, "200")], ids=["default", "configured"])
@@ -93,11 +94,14 @@ def test_new_commands_pass_through_the_pooler(old):
             assert reader.execute("select n from t").fetchall() == [(1,)]
 
 
-def test_backups_name_the_pgbackrest_that_they_need(make_cluster, monkeypatch):
+def test_backups_name_the_pgbackrest_that_they_need(make_cluster):
+    if os.geteuid() != 0:
+        pytest.skip("needs root for a mount namespace")
     cluster = make_cluster(nodes=1)
     program = pathlib.Path(cluster.base, "old", "pgbackrest")
     write_script(program, "echo 'ERROR: [046]: unexpected control version = 1905 and catalog version = 202610061'; exit 46")
-    monkeypatch.setenv("PATH", f"{program.parent}:{os.environ['PATH']}")
-    cluster.up("--pg-bin-dir", programs(19))
-    refused = cluster.run("backup", "enable", "--name", cluster.name, "--repo", os.path.join(cluster.base, "repository"), "--yes", code=None)
-    assert refused.code != 0 and "install version 2.60 or later" in refused.err
+    subprocess.run(["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /usr/bin/pgbackrest && exec "$@"', program, cluster.program, "up",
+                    "--name", cluster.name, "--data-dir", cluster.data_dir, "--port-offset", str(cluster.offset), "--nodes", "1",
+                    "--profile", cluster.profile, "--pg-bin-dir", programs(19)], env=cluster.environment(), cwd="/", check=True, timeout=120)
+    refused = cluster.run("backup", "enable", "--name", cluster.name, "--repo", os.path.join(cluster.base, "repository"), "--yes", code=3)
+    assert "install version 2.60 or later" in refused.err
