@@ -206,6 +206,14 @@ def test_arm64_runs_clusters_under_emulation(dist, arm_system):
     check_clusters(debian, wrapper=wrapper)
 
 
+def test_arm64_passes_the_unit_tests_under_emulation(arm_system):
+    """The simulator's mutations are too slow there."""
+    _, wrapper = arm_system
+    run("sh", "-ec", "tools/setup dist; tools/arm64-root; tools/build dist-arm64 --tests", cwd=ROOT, seconds=1800)
+    run(*wrapper, "ctest", "--test-dir", ROOT / "build" / "dist-arm64", "--output-on-failure", "--no-tests=error", "-j", "2", "-E", r"Mutation\.",
+        env={**os.environ, "QEMU_LD_PREFIX": str(ROOT / "build" / "arm64-root")}, seconds=2000)
+
+
 def test_the_readme_needs_only_git_make_and_micromamba(fresh):
     if not shutil.which("micromamba"):
         pytest.skip("needs micromamba")
