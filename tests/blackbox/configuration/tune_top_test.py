@@ -13,6 +13,7 @@ import termios
 import psycopg
 
 from harness.doctor import doctor, finds, run_remedy
+from harness.postgres import MAJOR
 from harness.waiting import wait_until
 
 
@@ -54,7 +55,8 @@ def test_tune_proposes_without_changing_anything(cluster):
     before = stored(cluster)
     rows = tune(cluster)
     assert all(row["reason"] for row in rows.values())
-    assert [rows[name]["action"] for name in ("shared_buffers", "log_lock_waits", "shared_preload_libraries")] == ["keep", "change", "change"]
+    lock_waits = "none" if MAJOR >= 19 else "change"  # it is on by default there
+    assert [rows[name]["action"] for name in ("shared_buffers", "log_lock_waits", "shared_preload_libraries")] == ["keep", lock_waits, "change"]
     assert tune(cluster, "--overwrite", "--apply", "--dry-run")["shared_buffers"]["action"] == "change"
     unconfirmed = cluster.run("cluster", "config", "tune", "--apply", code=3)
     assert "25% of the memory" in unconfirmed.out and "--yes" in unconfirmed.err
