@@ -37,6 +37,7 @@ enum class PgFeature : uint8_t {
   replay_pause_state = 14,  // pg_get_wal_replay_pause_state()
   restore_command_reload = 14,
   session_attrs_primary_standby = 14,  // values of libpq's target_session_attrs
+  sql_function_bodies = 14,            // BEGIN ATOMIC and pg_get_function_sqlbody()
 
   archive_library = 15,
   database_collation_version = 15,

@@ -180,7 +180,10 @@ const std::array kMachineChecks = {
     Check{.name = "version",
           .from = From::primary,
           .asks = kUnknownVersion,
-          .urgent = [](const Fact&) { return std::optional(Urgency::soon); },
+          .urgent =
+              [](const Fact& fact) {
+                return fact.above("major", kNewestMajor) ? std::optional(Urgency::soon) : std::nullopt;
+              },
           .says = "PostgreSQL {major} is newer than the versions that this pgdba supports ({supported})",
           .fix = "pgdba --version   (update pgdba on each member; see docs/update.md)"},
 };

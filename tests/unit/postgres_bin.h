@@ -3,6 +3,7 @@
 
 #include <cstdlib>
 #include <filesystem>
+#include <fstream>
 #include <string>
 
 #include "base/postgres_versions.h"
@@ -19,6 +20,12 @@ inline std::string find_bin() {
     }
   }
   return "PostgreSQL is not installed, and PGDBA_POSTGRES_BIN is not set";
+}
+
+inline int major_of(const std::string& data_dir) {
+  int major = 0;
+  std::ifstream(data_dir + "/PG_VERSION") >> major;
+  return major;
 }
 
 }  // namespace pgdba::test

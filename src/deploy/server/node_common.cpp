@@ -142,7 +142,7 @@ namespace {
 
 // Red Hat's own packages install into /usr/bin, which is found through PATH.
 std::string bin_dir_of_major(int major) {
-  const std::string packaged = packaged_bin_dir(std::to_string(major));
+  std::string packaged = packaged_bin_dir(std::to_string(major));
   if (os::target_exists(packaged + "/postgres")) return packaged;
   return pg::find_install("", major).value_or(pg::Install{packaged}).bin_dir;
 }

@@ -83,7 +83,7 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
   if (written->auto_conf_changed) db_.reset();  // an existing backend can show this generation before the reload
   if (auto confirmed = co_await confirm_reload(written->generation, deadline); !confirmed) co_return tl::unexpected(confirmed.error());
   out.loaded = true;
-  if (config.upstream == model::PgConfig::Upstream::frozen) {
+  if (config.upstream == model::PgConfig::Upstream::frozen && pg_has(install_.major(), PgFeature::restore_command_reload)) {
     if (auto free = co_await unblock_freeze(config.freeze_nonce, std::min(deadline, loop_.after(300ms))); !free)
       co_return tl::unexpected(free.error());
   }

@@ -164,10 +164,11 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
   }
   if (config.upstream == PgConfig::Upstream::frozen) {
     // The startup process calls this for the next segment once it has taken the empty conninfo, never while a
-    // walreceiver lives: two calls with our nonce prove the freeze (W3).
-    set(out, "restore_command",
-        fmt::format("echo {} %f >> {}; exit 1", config.freeze_nonce.empty() ? "-" : config.freeze_nonce,
-                    settings.layout.probe_file()));
+    // walreceiver lives: two calls with our nonce prove the freeze (W3). Where a reload cannot set it, the freeze
+    // is never proved, so the voter stops the server.
+    const std::string probe = fmt::format("echo {} %f >> {}; exit 1", config.freeze_nonce.empty() ? "-" : config.freeze_nonce,
+                                          settings.layout.probe_file());
+    set(out, "restore_command", pg_has(install.major(), PgFeature::restore_command_reload) ? probe : "");
     set(out, "max_standby_archive_delay", "0");
     set(out, "max_standby_streaming_delay", "0");
     set(out, "recovery_min_apply_delay", "0");

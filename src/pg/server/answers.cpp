@@ -252,7 +252,8 @@ std::optional<PgConfig> loaded_config(const RawAnswers& raw) {
     }
   }
   std::string probe = fmt::format("echo {} ", config->freeze_nonce.empty() ? "-" : config->freeze_nonce);
-  if (config->upstream == PgConfig::Upstream::frozen && !raw.restore_command.starts_with(probe)) {
+  const bool has_probe = pg_has(raw.answers.server_version / 10000, PgFeature::restore_command_reload);
+  if (config->upstream == PgConfig::Upstream::frozen && has_probe && !raw.restore_command.starts_with(probe)) {
     config->upstream = PgConfig::Upstream::none;
     config->freeze_nonce.clear();
   }
@@ -263,7 +264,9 @@ const std::string_view kPendingRestart =
       "SELECT s.name, s.setting, coalesce((SELECT f.setting FROM pg_file_settings f WHERE f.name = s.name ORDER BY "
       "f.seqno DESC LIMIT 1), '') AS wanted, "
       "coalesce((SELECT f.setting FROM pg_file_settings f WHERE f.name = s.name AND f.sourcefile NOT LIKE "
-      "'%/postgresql.auto.conf' ORDER BY f.seqno DESC LIMIT 1), '') AS ours FROM pg_settings s WHERE s.pending_restart";
+      "'%/postgresql.auto.conf' ORDER BY f.seqno DESC LIMIT 1), '') AS ours FROM pg_settings s WHERE s.pending_restart "
+      // PostgreSQL 13 keeps the restore_command of a standby after its promotion, when it has no effect.
+      "AND (s.name <> 'restore_command' OR pg_is_in_recovery())";
 
 std::map<std::string, model::ValueChange> read_pending_restart(const net::Rows& rows) {
   std::map<std::string, model::ValueChange> out;

@@ -124,7 +124,7 @@ SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),w,k,encode(convert_to(t,'SQL_ASCI
  UNION ALL SELECT proname,u,'b','' FROM f WHERE oid<16384 AND(provolatile='v' OR proname~'_to_xml')
  UNION ALL SELECT proname,u,CASE WHEN proconfig::text~'standard_conforming_strings' THEN 'o' ELSE CASE(SELECT lanname FROM
   pg_language WHERE oid=prolang)WHEN 'sql' THEN 's' WHEN 'plpgsql' THEN 'g' ELSE 'o' END END,
-  COALESCE(pg_get_function_sqlbody(oid),prosrc)FROM f WHERE oid>=16384 AND NOT c
+  COALESCE({sql_body},prosrc)FROM f WHERE oid>=16384 AND NOT c
  UNION ALL SELECT proname,u,'c',CASE WHEN prokind='a' THEN 'i' ELSE provolatile::text END||CASE
   WHEN oid<16384 OR prokind='a' OR prolang=12 AND EXISTS(SELECT FROM pg_proc b WHERE b.oid<16384 AND b.prosrc=f.prosrc AND
   b.provolatile<>'v')THEN 'pg_catalog' ELSE x END FROM f WHERE c
@@ -188,8 +188,10 @@ CatalogQuery CatalogQuery::for_definitions(const ServerTraits& server, const std
     query.definitions.try_emplace(names[i]);
     list += (list.empty() ? "" : ",") + string_literal(names[i]);
   }
-  query.sql_ = complete_query(server, fmt::format(kDefinitions, fmt::arg("objects", kObjects),
-                                                  fmt::arg("names", "ARRAY[" + list + "]::name[]")));
+  const char* sql_body = server.has_sql_function_bodies ? "pg_get_function_sqlbody(oid)" : "NULL";
+  query.sql_ =
+      complete_query(server, fmt::format(kDefinitions, fmt::arg("objects", kObjects), fmt::arg("sql_body", sql_body),
+                                         fmt::arg("names", "ARRAY[" + list + "]::name[]")));
   return query;
 }
 

@@ -23,6 +23,7 @@ inline constexpr size_t kLargestCatalogRow = size_t{16} << 20U;
 struct ServerTraits {
   bool utf8 = false;  // the encoding of the database
   bool has_transaction_timeout = false;
+  bool has_sql_function_bodies = true;
 };
 
 class CatalogQuery {

@@ -73,9 +73,10 @@ void ServerVerifier::accepted(Server& server) {
   server.reported = server.login->welcome;
   for (const auto& [name, value] : server.reported) {
     if (name == "server_encoding") server.traits.utf8 = value == "UTF8";
-    if (name == "server_version")
-      server.traits.has_transaction_timeout =
-          pg_has(parse_int(value.substr(0, 2)).value_or(0), PgFeature::transaction_timeout);
+    if (name != "server_version") continue;
+    const int64_t major = parse_int(value.substr(0, 2)).value_or(0);
+    server.traits.has_transaction_timeout = pg_has(major, PgFeature::transaction_timeout);
+    server.traits.has_sql_function_bodies = pg_has(major, PgFeature::sql_function_bodies);
   }
   server.login->checked = checks_logins(pool);
   if (server.login->checked) return use<LoginChecks>().probe(server);

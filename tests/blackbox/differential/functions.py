@@ -1,4 +1,5 @@
 """Functions whose writes and session state cannot be seen in the SQL text, and the objects through which they reach them."""
+from harness.postgres import MAJOR
 
 # What a function can leave in the session. The names are those by which reparsing.py recognizes a change.
 EFFECTS = {
@@ -11,6 +12,8 @@ EFFECTS = {
 }
 PINNING_EFFECTS = ("lock", "listen", "scratch")
 
+SQL_BODY = "return hidden.EFFECT(1)" if MAJOR >= 14 else "as 'select hidden.EFFECT(1)'"
+
 # Each path has the objects that lead to hidden.EFFECT(int), and the body of the function public.PATH_EFFECT() that the client calls.
 PATHS = {
     "call": ("", "perform hidden.EFFECT(1)"),
@@ -19,7 +22,7 @@ PATHS = {
     "undone": ("", "begin perform hidden.EFFECT(1); perform 1 / 0; exception when others then null; end"),
     "dynamic": ("", "execute 'select hid' || 'den.' || reverse('REVERSED') || '(1)'"),
     "stable": ("create function hidden.NAME() returns int language plpgsql stable as 'begin return hidden.EFFECT(1); end'", "perform hidden.NAME()"),
-    "atomic": ("create function hidden.NAME() returns int language sql return hidden.EFFECT(1)", "perform hidden.NAME()"),
+    "atomic": ("create function hidden.NAME() returns int language sql " + SQL_BODY, "perform hidden.NAME()"),
     "called": ("create procedure hidden.NAME() language sql as 'select hidden.EFFECT(1)'", "call hidden.NAME()"),
     "argument": ("create function hidden.NAME(n int default hidden.EFFECT(1)) returns int language sql as 'select n'", "perform hidden.NAME()"),
     "field": ("create table hidden.NAME as select 1 as n; create function public.of_NAME(hidden.NAME) returns int language sql as 'select hidden.EFFECT(1)'",

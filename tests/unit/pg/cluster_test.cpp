@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/postgres_versions.h"
 #include "pg/datadir/elsewhere.h"
 #include "pg/datadir/marks.h"
 #include "pg/sql/slots.h"
@@ -413,7 +414,9 @@ TEST_F(Cluster, AJobOfADeadAgentIsEnded) {
 
 // Y6. The checkpointer runs archive_cleanup_command, and reads no configuration meanwhile.
 TEST_F(Cluster, NoSessionOfAStandbyCommitsAloneAfterItsPromotion) {
-  b_.inputs.recovery["archive_cleanup_command"] = "sleep 20";
+  // Where a promotion waits for the checkpointer, it also waits for this command.
+  const bool waits = pg_has(test::major_of(a_.layout().data_dir), PgFeature::promotion_waits_for_backends);
+  b_.inputs.recovery["archive_cleanup_command"] = waits ? "sleep 5" : "sleep 20";
   b_.server->set_inputs(b_.inputs);
   PgConfig leads = Node::primary_config(2, true);
   leads.sync_names = Node::any(1, {"nobody"});
@@ -435,7 +438,7 @@ TEST_F(Cluster, NoSessionOfAStandbyCommitsAloneAfterItsPromotion) {
   for (Node* node : {&b_, &c_}) {
     ASSERT_TRUE(shows(*node, "PgSleep"));
     ASSERT_TRUE(node->apply(leads));
-    ASSERT_TRUE(node->ok(node->run(node->server->promote(leads, 2, node->in(5s)))));
+    ASSERT_TRUE(node->ok(node->run(node->server->promote(leads, 2, node->in(15s)))));
   }
   EXPECT_NE(ended.wait().status, 0) << "a commit was acknowledged that no standby has";
   EXPECT_TRUE(shows(c_, "SyncRep")) << "beside a checkpointer at rest the session goes on, and its commit waits";

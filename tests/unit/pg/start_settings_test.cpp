@@ -4,6 +4,7 @@
 
 #include <gtest/gtest.h>
 
+#include "base/postgres_versions.h"
 #include "pg/sql/slots.h"
 #include "unit/pg/node.h"
 
@@ -116,7 +117,8 @@ TEST_F(StartSettingsLive, ALoweredSettingLeavesNoStandbyBehind) {
   ASSERT_TRUE(a_.start(true)) << a_.log_tail();
   EXPECT_EQ(a_.ask("show max_connections"), "40");
   EXPECT_EQ(a_.ask("show work_mem"), "7MB");
-  EXPECT_EQ(a_.ask("show wal_level"), "logical");
+  const bool dynamic = pg_has(test::major_of(a_.layout().data_dir), PgFeature::dynamic_logical_decoding);
+  EXPECT_EQ(a_.ask(dynamic ? "show effective_wal_level" : "show wal_level"), "logical");
   EXPECT_EQ(a_.ask("select count(*) from pg_prepared_xacts"), "1");
   EXPECT_TRUE(pending(a_, "max_prepared_transactions"));
 }

@@ -3,6 +3,7 @@
 
 #include <atomic>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "net/loop.h"
 #include "pg/config/config_files.h"
@@ -38,6 +39,8 @@ class Wal : public testing::Test {
     EXPECT_EQ(out.status, 0) << out.text;
     return std::string(trim(out.text));
   }
+  // Of a checkpoint record, with the alignment of the next record's start.
+  [[nodiscard]] uint64_t checkpoint_bytes() const { return pg_has(major_of(data_), PgFeature::dynamic_logical_decoding) ? 128 : 120; }
   ControlData control() {
     Install install = find_install(kBin).value();
     auto read = net::run_blocking(loop_, read_control(loop_, install, data_, loop_.after(5s)), loop_.after(6s));
@@ -91,8 +94,7 @@ TEST_F(Wal, EndsWhereTheServerEnded) {
   EXPECT_EQ(after.file.state, model::ControlState::shut_down);
   EXPECT_EQ(after.file.checkpoint, after.redo);
   EXPECT_EQ(clean.records, 1U) << "only the shutdown checkpoint";
-  // Written as 114 bytes, with the alignment of the next record's start.
-  EXPECT_EQ(clean.lsn.bytes - after.file.checkpoint.bytes, 120U);
+  EXPECT_EQ(clean.lsn.bytes - after.file.checkpoint.bytes, checkpoint_bytes());
 }
 
 TEST_F(Wal, ATornTailIsNotCounted) {
@@ -138,7 +140,7 @@ TEST_F(Wal, FollowsTimelines) {
   old.file.timeline = 1;
   auto histories = read_histories(layout).value();
   ASSERT_EQ(histories.size(), 1U) << history;
-  old.redo = Lsn{histories[0].ends.at(1).bytes - 120};
+  old.redo = Lsn{histories[0].ends.at(1).bytes - checkpoint_bytes()};
   auto across = find_wal_end(layout, old, histories, stop_);
   ASSERT_TRUE(across) << across.error().text;
   EXPECT_EQ(across->timeline, 2U);
