@@ -13,6 +13,7 @@ EFFECTS = {
 PINNING_EFFECTS = ("lock", "listen", "scratch")
 
 SQL_BODY = "return hidden.EFFECT(1)" if MAJOR >= 14 else "as 'select hidden.EFFECT(1)'"
+REPLACE_TRIGGER = "create or replace trigger" if MAJOR >= 14 else "drop trigger if exists t on hidden.redefined_EFFECT; create trigger"
 
 # Each path has the objects that lead to hidden.EFFECT(int), and the body of the function public.PATH_EFFECT() that the client calls.
 PATHS = {
@@ -62,7 +63,7 @@ REDEFINITIONS = (
     "create or replace function hidden.redefined_EFFECT() returns int language sql as 'select hidden.TARGET(1)'",
     "create or replace view hidden.redefined_view_EFFECT as select hidden.TARGET(1) as n",
     "alter table hidden.redefined_EFFECT alter n set default hidden.TARGET(1)",
-    "create or replace trigger t after insert on hidden.redefined_EFFECT for each row execute function hidden.on_TARGET()",
+    REPLACE_TRIGGER + " t after insert on hidden.redefined_EFFECT for each row execute function hidden.on_TARGET()",
 )
 REDEFINED_EFFECTS = ("work_mem", "lock")
 REDEFINED_CALLS = "perform hidden.redefined_EFFECT(); perform n from hidden.redefined_view_EFFECT; insert into hidden.redefined_EFFECT default values;"
