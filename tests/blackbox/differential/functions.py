@@ -1,4 +1,5 @@
 """Functions whose writes and session state cannot be seen in the SQL text, and the objects through which they reach them."""
+from harness.postgres import MAJOR
 
 # What a function can leave in the session. The names are those by which reparsing.py recognizes a change.
 EFFECTS = {
@@ -11,6 +12,9 @@ EFFECTS = {
 }
 PINNING_EFFECTS = ("lock", "listen", "scratch")
 
+SQL_BODY = "return hidden.EFFECT(1)" if MAJOR >= 14 else "as 'select hidden.EFFECT(1)'"
+REPLACE_TRIGGER = "create or replace trigger" if MAJOR >= 14 else "drop trigger if exists t on hidden.redefined_EFFECT; create trigger"
+
 # Each path has the objects that lead to hidden.EFFECT(int), and the body of the function public.PATH_EFFECT() that the client calls.
 PATHS = {
     "call": ("", "perform hidden.EFFECT(1)"),
@@ -19,7 +23,7 @@ PATHS = {
     "undone": ("", "begin perform hidden.EFFECT(1); perform 1 / 0; exception when others then null; end"),
     "dynamic": ("", "execute 'select hid' || 'den.' || reverse('REVERSED') || '(1)'"),
     "stable": ("create function hidden.NAME() returns int language plpgsql stable as 'begin return hidden.EFFECT(1); end'", "perform hidden.NAME()"),
-    "atomic": ("create function hidden.NAME() returns int language sql return hidden.EFFECT(1)", "perform hidden.NAME()"),
+    "atomic": ("create function hidden.NAME() returns int language sql " + SQL_BODY, "perform hidden.NAME()"),
     "called": ("create procedure hidden.NAME() language sql as 'select hidden.EFFECT(1)'", "call hidden.NAME()"),
     "argument": ("create function hidden.NAME(n int default hidden.EFFECT(1)) returns int language sql as 'select n'", "perform hidden.NAME()"),
     "field": ("create table hidden.NAME as select 1 as n; create function public.of_NAME(hidden.NAME) returns int language sql as 'select hidden.EFFECT(1)'",
@@ -59,7 +63,7 @@ REDEFINITIONS = (
     "create or replace function hidden.redefined_EFFECT() returns int language sql as 'select hidden.TARGET(1)'",
     "create or replace view hidden.redefined_view_EFFECT as select hidden.TARGET(1) as n",
     "alter table hidden.redefined_EFFECT alter n set default hidden.TARGET(1)",
-    "create or replace trigger t after insert on hidden.redefined_EFFECT for each row execute function hidden.on_TARGET()",
+    REPLACE_TRIGGER + " t after insert on hidden.redefined_EFFECT for each row execute function hidden.on_TARGET()",
 )
 REDEFINED_EFFECTS = ("work_mem", "lock")
 REDEFINED_CALLS = "perform hidden.redefined_EFFECT(); perform n from hidden.redefined_view_EFFECT; insert into hidden.redefined_EFFECT default values;"
