@@ -76,8 +76,8 @@ Result<StanzaContent> find_stanza(Runner& runner, Repository repository, const s
   for (size_t i = 0; i < stanzas.size(); ++i) others += i == chosen ? "" : "\n  " + describe(stanzas[i]);
   if (!chosen)
     return fail(Errc::denied,
-                "could not determine the current stanza, because the modification times in the "
-                "repository were changed, for example by a copy. Select one with --stanza:" +
+                "could not determine the current stanza from the backups and the modification times, which a copy of "
+                "the repository can change. Select one with --stanza:" +
                     others);
   const size_t newest = *chosen;
   if (stanzas[newest].stanza.backups.empty())

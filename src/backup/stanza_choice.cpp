@@ -18,13 +18,13 @@ WallTime last_backup_time(const StanzaContent& content) {
 }
 
 // The time of a WAL file is its modification time, which a copy of the repository may not have preserved. The last
-// segment of a backup was archived soon after that backup, and before a later backup in any stanza ended.
+// segment of a backup was archived during that backup or soon after it, and before a later backup in any stanza ended.
 bool has_copied_times(const StanzaContent& content, WallTime newest_backup_anywhere = {}) {
   if (content.stanza.backups.empty()) return false;
   const Backup& backup = content.stanza.backups.back();
   const auto segment = content.archive.segments.find(backup.wal_stop);
   if (segment == content.archive.segments.end()) return false;
-  return segment->second > backup.stop + kArchivedWithBackup ||
+  return segment->second > backup.stop + kArchivedWithBackup || segment->second < backup.start - kArchivedWithBackup ||
          (backup.stop < newest_backup_anywhere && segment->second >= newest_backup_anywhere);
 }
 
@@ -53,11 +53,17 @@ std::optional<size_t> newest_stanza(const std::vector<StanzaContent>& stanzas) {
   const auto is_copied = [&](const StanzaContent& content) {
     return has_copied_times(content, last_backup_time(*newest_backup));
   };
+  // No backup confirms the times of such a stanza, and none shows that it was left.
+  const auto is_undated = [&](const StanzaContent& content) {
+    return content.stanza.backups.empty() && last_wal_time(content) > last_backup_time(*newest_backup);
+  };
   if (std::ranges::none_of(stanzas, is_copied)) {
     const auto last_write = [](const StanzaContent& content) {
       return std::pair(last_wal_time(content), last_backup_time(content));
     };
-    return std::ranges::max_element(stanzas, {}, last_write) - stanzas.begin();
+    const auto newest = std::ranges::max_element(stanzas, {}, last_write);
+    if (!is_undated(*newest) && std::ranges::any_of(stanzas, is_undated)) return std::nullopt;
+    return newest - stanzas.begin();
   }
   for (const StanzaContent& other : stanzas) {
     if (&other != &*newest_backup && may_have_become_current(other)) return std::nullopt;

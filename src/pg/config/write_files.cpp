@@ -271,10 +271,12 @@ Task<Result<CheckedParameters>> check_parameters(net::Loop& loop, const Install&
     out.good.erase(culprit);
     if (++refusals != kMostSingleRefusals) continue;
     // One run for each of hundreds of unknown names would exceed the deadline.
-    const size_t unknown = std::erase_if(out.good, [](const auto& parameter) {
-      return parameter.first.find('.') == std::string::npos && !model::is_postgres_setting(lower(parameter.first));
+    std::erase_if(out.good, [&](const auto& parameter) {
+      const std::string& name = parameter.first;
+      if (name.find('.') != std::string::npos || model::is_postgres_setting(lower(name))) return false;
+      out.warnings.push_back(fmt::format("parameter {} was left out: its name is not known", name));
+      return true;
     });
-    if (unknown != 0) out.warnings.push_back(fmt::format("{} more parameters with unknown names were left out", unknown));
   }
 }
 

@@ -13,7 +13,7 @@ StanzaContent stanza_with(std::optional<int> backup_at, const std::vector<int>& 
         WallTime{} + std::chrono::hours(hour);
   if (backup_at) {
     Backup& backup = out.stanza.backups.emplace_back();
-    backup.stop = WallTime{} + std::chrono::hours(*backup_at);
+    backup.start = backup.stop = WallTime{} + std::chrono::hours(*backup_at);
     backup.wal_stop = "000000010";
   }
   return out;
@@ -37,6 +37,16 @@ TEST(StanzaChoice, DoesNotGuessInACopyIfAnotherStanzaMayHaveBecomeCurrent) {
   StanzaContent rolled_back = stanza_with(2, {10});
   rolled_back.archive.segments["000000021"] = WallTime{} + 10h;
   EXPECT_EQ(newest_stanza({stanza_with(4, {10, 10}), rolled_back}), std::nullopt);
+}
+
+TEST(StanzaChoice, DetectsTimesThatAreTooEarly) {
+  EXPECT_EQ(newest_stanza({stanza_with(4, {2, 2}), stanza_with(5, {1, 1})}), 1U);
+  EXPECT_EQ(newest_stanza({stanza_with(4, {1, 1}), stanza_with({}, {1})}), std::nullopt);
+}
+
+TEST(StanzaChoice, PassesOverWalWithoutABackupOnlyAfterALaterBackup) {
+  EXPECT_EQ(newest_stanza({stanza_with(1, {1, 3}), stanza_with({}, {2})}), std::nullopt);
+  EXPECT_EQ(newest_stanza({stanza_with(3, {3, 4}), stanza_with({}, {2})}), 0U);
 }
 
 TEST(StanzaChoice, DetectsACopyMadeSoonAfterTheBackups) {
