@@ -26,7 +26,8 @@ class FreshDebian:
     def run(self, *words, online=False, seconds=900, wrapper=()):
         """Without `online`, the only addresses are those of the loopback interface and ADDRESS."""
         apart = ["unshare", "--pid", "--fork", "--kill-child", *([] if online else ["--net"])]
-        begin = "exec \"$@\"" if online else f"ip link set lo up; ip address add {ADDRESS}/32 dev lo; exec \"$@\""
+        network = f"ip link set lo up; ip link add eth0 up type veth peer eth1; ip link set eth1 up; ip address add {ADDRESS}/24 dev eth0; "
+        begin = ("" if online else network) + 'exec "$@"'
         return run(*wrapper, *apart, "sh", "-ec", begin, "sh", ROOT / "tools" / "debian-tree", "run", self.release, "--", *words, seconds=seconds,
                    env=self.environment)
 
