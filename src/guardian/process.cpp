@@ -22,8 +22,8 @@ struct Stat {
 
 // /proc/<pid>/stat: the command in parentheses may hold anything, so fields are counted from the last ')'.
 bool read_stat(pid_t pid, Stat& out) {
-  char path[32];
-  std::snprintf(path, sizeof path, "/proc/%d/stat", static_cast<int>(pid));
+  char path[48];  // of the main thread, because QEMU's user mode forges /proc/<pid>/stat of the calling process
+  std::snprintf(path, sizeof path, "/proc/%d/task/%d/stat", static_cast<int>(pid), static_cast<int>(pid));
   char text[1024];
   if (read_small(path, text, sizeof text) <= 0) return false;
   char* at = std::strrchr(text, ')');

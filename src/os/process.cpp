@@ -58,7 +58,8 @@ bool is_guardian_of(const ProcessStat& process, const NodeMark& mark) {
 }  // namespace
 
 std::optional<ProcessStat> read_stat(pid_t pid) {
-  std::string text = read_proc(pid, "stat", 4096);
+  // The main thread's file, because QEMU's user mode forges /proc/PID/stat of the calling process.
+  std::string text = read_proc(pid, fmt::format("task/{}/stat", pid).c_str(), 4096);
   auto open = text.find('(');
   auto close = text.rfind(')');  // the name may hold anything, parentheses and blanks too
   if (open == std::string::npos || close == std::string::npos || close + 2 >= text.size()) return std::nullopt;

@@ -134,7 +134,8 @@ def test_checks_refuse_and_change_nothing(old):
         return upgrade(cluster, "--without-backup", *arguments, code=3).err
 
     assert "--without-backup" in upgrade(cluster, *to(18), code=3).err
-    assert "PostgreSQL 98 is not installed" in refusal("--to", 98)
+    assert "PostgreSQL 98 is newer than the versions" in refusal("--to", 98)
+    assert "PostgreSQL 19 is not installed" in refusal("--to", 19)
     assert "already runs 16" in refusal(*to(16))
     assert upgrade(cluster, "--to", 16, "-o", "json").json()["state"] == "unchanged"
     for cause, message, cure in (("create extension adminpack", "extension adminpack is not installed", "drop extension adminpack"),
