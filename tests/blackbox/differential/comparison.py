@@ -3,8 +3,6 @@ import dataclasses
 import itertools
 import re
 
-from harness.postgres import MAJOR
-
 from .program import Connect, Send, abbreviated
 from .session import CLOSED, TIMEOUT
 
@@ -46,9 +44,6 @@ def ends_comparison(steps, direct, pooled):
         return bool(re.search("(?i)tablespace|libraries", str(step)))  # login-warnings
     if direct.events[-2:] == [("NoData",), ("ReadyForQuery", "E")] and errors(pooled, "current transaction is aborted"):
         return True  # extra-errors
-    if errors(direct, "^prepared statement .* does not exist") and errors(pooled, "current transaction is aborted") and \
-            direct.events[:-2] == pooled.events[:-2] and direct.events[-1:] == pooled.events[-1:] == [("ReadyForQuery", "E")]:
-        return True  # extra-errors
     if errors(direct, "bind message supplies") and [event[0] for event in direct.events] == [event[0] for event in pooled.events]:
         return True  # extra-errors
     return isinstance(step, Send) and (any(errors(pooled, pattern) > errors(direct, pattern) for pattern in PERMITTED_ERRORS.values())
@@ -89,8 +84,7 @@ def compare(direct, pooled):
         names = sorted(name for name in direct.parameters | pooled.parameters if direct.parameters.get(name) != pooled.parameters.get(name))
         shown = (tuple(f"ParameterStatus {name} = {answer.parameters.get(name)!r}" for name in names) for answer in (direct, pooled))
         return Difference(f"different ParameterStatus {names[0]}", *shown)
-    # PostgreSQL 13 also reports each intermediate value. The pooler reports only the resulting one, as later versions do.
-    if MAJOR >= 14 and sorted(direct.reports) != sorted(pooled.reports):  # adjacent ones have no defined order
+    if sorted(direct.reports) != sorted(pooled.reports):  # adjacent ones have no defined order
         shown = (tuple(f"ParameterStatus {name} = {value!r} after {count} messages" for count, name, value in answer.reports) for answer in (direct, pooled))
         return Difference(difference_of_reports(direct.reports, pooled.reports), *shown)
     if direct.notifications != pooled.notifications:
