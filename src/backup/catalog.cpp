@@ -46,6 +46,15 @@ Result<StanzaContent> read_stanza(Runner& runner, const Repository& repository) 
   });
 }
 
+// An interrupted `backup enable` leaves a stanza with only its info files, and possibly with a key that nobody has.
+bool is_unused_stanza(Runner& runner, const Repository& repository, const std::string& stanza) {
+  const auto has_only_info_files = [&](const std::string& kind) {
+    const auto names = list_repository(runner, repository, kind + "/" + stanza);
+    return names && *names == std::vector{kind + ".info", kind + ".info.copy"};
+  };
+  return has_only_info_files("backup") && has_only_info_files("archive");
+}
+
 // `selection` explains the choice if there was one.
 Result<StanzaContent> find_stanza(Runner& runner, Repository repository, const std::string& cluster,
                                   std::string& selection) {
@@ -60,9 +69,14 @@ Result<StanzaContent> find_stanza(Runner& runner, Repository repository, const s
     return fail(Errc::denied,
                 fmt::format("{} has backups of {}; select one with --stanza", repository.plan.repo, join(*all, ", ")));
   std::vector<StanzaContent> stanzas;
+  std::vector<std::string> unused;
   for (const std::string& name : names) {
     repository.plan.stanza = name;
     auto content = read_stanza(runner, repository);
+    if (!content && content.error().code == Errc::denied && is_unused_stanza(runner, repository, name)) {
+      unused.push_back(name);
+      continue;
+    }
     // One that cannot be read may be the newest.
     if (!content && names.size() > 1)
       content.error().text += fmt::format(". Use --stanza to select one of {}", join(names, ", "));
@@ -94,6 +108,9 @@ Result<StanzaContent> find_stanza(Runner& runner, Repository repository, const s
   if (names.size() < all->size() && stanzas[newest].stanza.name == cluster)
     selection += fmt::format("{}The cluster may have continued in another stanza; the repository has {}",
                              selection.empty() ? "" : "\n", join(*all, ", "));
+  for (const std::string& name : unused)
+    selection +=
+        fmt::format("{}ignoring stanza {}, which has no backup and no WAL", selection.empty() ? "" : "\n", name);
   return std::move(stanzas[newest]);
 }
 
@@ -164,7 +181,8 @@ Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::st
   for (const Backup& backup : stanza.backups) out.stored += backup.stored;
   out.earlier = list_repository(runner, repository, "backup").value_or(std::vector<std::string>());
   std::erase_if(out.earlier, [&](const std::string& name) {
-    return name == stanza.name || cluster_of(name) != cluster_of(stanza.name);
+    return name == stanza.name || cluster_of(name) != cluster_of(stanza.name) ||
+           is_unused_stanza(runner, repository, name);
   });
   out.archive = std::move(archive);
   out.forks = std::move(forks);

@@ -114,7 +114,8 @@ std::string problem_in(std::string_view output) {
         text.remove_prefix(end + 3);
     } else if (hint != std::string::npos && !out.empty()) {
       text = std::string_view(line).substr(hint + 6);
-    } else if (out.ends_with(':') && line.starts_with(' ')) {  // the cause follows on an indented line
+    } else if (out.ends_with(':') && line.starts_with(' ') && !trim(line).starts_with("*** ")) {
+      // The cause follows on an indented line. Asterisks mark a heading.
       out += fmt::format(" {}", trim(line));
     }
     if (out.find(trim(text)) == std::string::npos) out += (out.empty() ? "" : "; ") + std::string(trim(text));

@@ -2,6 +2,7 @@
 import json
 import os
 import pathlib
+import subprocess
 
 import pytest
 
@@ -78,6 +79,25 @@ def test_keys_require_the_superusers_password(lone):
     assert KEY in settings(lone)
 
 
+def test_an_unused_stanza_with_another_key_is_ignored(lone):
+    start(lone)
+    repository = f"{lone.directory}/repository"
+    output_of(lone, "backup", "enable", "--repo", repository, "--encrypt", "--yes", "--every=never", PGDBA_BACKUP_KEY=KEY)
+    plan = json.loads(http(f"http://127.0.0.1:{lone.rest}/config")[1])["pgdba_backup"]
+    unused = plan["stanza"][:-8] + "0" * 8
+    # The first step of an enable command that is then interrupted.
+    assert "result" in json.loads(run_job(lone, job="create", plan={**plan, "stanza": unused}, keys={"cipher": "a lost key"}))
+    assert json.loads(output_of(lone, "backup", "list", "-o", "json"))["other_stanzas"] == []
+
+    def list_copy(code):
+        copy = f"{lone.directory}/copy-{code}"
+        subprocess.run(["cp", "-a", repository, copy], check=True)
+        return output_of(lone, "backup", "list", "--repo", copy, code=code, PGDBA_BACKUP_KEY=KEY, PGPASSWORD="Super1")
+    assert f"ignoring stanza {unused}" in list_copy(0)
+    os.mkdir(f"{repository}/archive/{unused}/15-1")
+    assert f"could not read {unused}" in list_copy(3), "a stanza with WAL may be the current one"
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root for a mount namespace")
 @pytest.mark.parametrize("style, other", [("host", "path"), ("path", "host")])
 def test_uri_style_is_detected(lone, style, other):
@@ -93,6 +113,9 @@ def test_uri_style_is_detected(lone, style, other):
         assert "must be auto, host or path" in output_of(lone, *enable, "--uri-style", "virtual", code=2, **store.KEYS)
         assert "must be keys or instance-role" in output_of(lone, *enable, "--credentials", "none", code=2, **store.KEYS)
         output_of(lone, *enable, "--uri-style", other, code=1, **store.KEYS)
+        assert "check the access key" in output_of(lone, *enable, code=1, **{**store.KEYS, "PGDBA_S3_KEY": "wrong"})
+        no_bucket = [word.replace("s3://bucket", "s3://missing") for word in enable]
+        assert "check that the bucket exists" in output_of(lone, *no_bucket, "--uri-style", "path", code=1, **store.KEYS)
         output_of(lone, *enable, **store.KEYS)
         assert f"repo1-s3-uri-style={style}\n" in settings(lone)
         output_of(lone, "backup", "drill")
