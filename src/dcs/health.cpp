@@ -16,7 +16,7 @@ constexpr int64_t kDefaultQuota = int64_t{2} * 1024 * 1024 * 1024;
 constexpr int64_t kWarnPercent = 80;
 
 int64_t percent_used(const MemberReport& member) {
-  return member.db_in_use * 100 / (member.db_quota > 0 ? member.db_quota : kDefaultQuota);
+  return member.db_size * 100 / (member.db_quota > 0 ? member.db_quota : kDefaultQuota);
 }
 
 // Commands to paste. The revision is the newest, so that nothing but the present values stays.
@@ -49,7 +49,7 @@ Findings judge(const std::vector<MemberReport>& members) {
   Findings out;
   if (std::ranges::any_of(members, &MemberReport::no_space)) {
     out.problems.push_back(
-        fmt::format("etcd is full (alarm NOSPACE) and rejects writes: the primary keeps running, but failover is not "
+        fmt::format("etcd is full (alarm NOSPACE) and rejects writes: a running primary continues, but failover is not "
                     "possible. To free space, {}; etcdctl alarm disarm",
                     make_room(members)));
   } else if (!members.empty()) {

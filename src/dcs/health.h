@@ -14,7 +14,7 @@ struct MemberReport {
   std::string endpoint;  // "http://10.0.0.1:2379"
   std::string version;   // "3.5.16"
   int64_t revision = 0;
-  int64_t db_in_use = 0;  // bytes
+  int64_t db_size = 0;    // bytes
   int64_t db_quota = 0;   // bytes; 0: not known
   bool no_space = false;  // the alarm NOSPACE is raised
 };

@@ -169,7 +169,7 @@ class Survey {
     report.name = report.endpoint = url.origin();
     report.version = status->version;
     report.revision = status->header.revision;
-    report.db_in_use = status->db_in_use;
+    report.db_size = status->db_size;
     report.db_quota = status->db_quota != 0 ? status->db_quota : quotas_[id];
     report.no_space = status->no_space();
     reports_[id] = std::move(report);

@@ -105,7 +105,7 @@ struct Status {
   Header header;
   std::string version;
   uint64_t leader = 0;      // 0: this member sees none
-  int64_t db_in_use = 0;    // bytes
+  int64_t db_size = 0;      // bytes, including free pages, which count toward the quota
   int64_t db_quota = 0;     // 0: it does not say (before 3.6)
   std::vector<std::string> errors;  // "memberID:10501334649042878790 alarm:NOSPACE "
   [[nodiscard]] bool no_space() const;

@@ -307,7 +307,7 @@ Result<Status> parse_status(std::string_view text) {
   return parse_answer<Status>(text, [](const js::value& root, Status& out) {
     out.version = proto_string(root, "version");
     out.leader = proto_int<uint64_t>(root, "leader");
-    out.db_in_use = proto_int(root, "dbSizeInUse");
+    out.db_size = proto_int(root, "dbSize");
     out.db_quota = proto_int(root, "dbSizeQuota");
     out.errors = proto_strings(root, "errors");
   });

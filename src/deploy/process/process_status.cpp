@@ -82,8 +82,8 @@ void look_at_etcd(Rest& rest, MachineSight& machine, Duration timeout) {
     asked[i]->healthy = status && status->leader != 0;
     asked[i]->leader = status && status->leader != 0 && status->leader == status->header.member_id;
     if (!status) continue;
-    reports.push_back({asked[i]->name, asked[i]->client_url, status->version, status->header.revision,
-                       status->db_in_use, status->db_quota, status->no_space()});
+    reports.push_back({asked[i]->name, asked[i]->client_url, status->version, status->header.revision, status->db_size,
+                       status->db_quota, status->no_space()});
   }
   dcs::Findings findings = dcs::judge(reports);
   machine.etcd_problems = std::move(findings.problems);

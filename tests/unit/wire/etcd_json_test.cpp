@@ -76,6 +76,10 @@ TEST(EtcdJson, transaction_answers) {
   EXPECT_EQ(won->results[2].kvs.at(0).key, "k");
 }
 
+TEST(EtcdJson, free_pages_count_toward_the_quota) {
+  EXPECT_EQ(parse_status(R"({"header":{"revision":"7"},"version":"3.4.23","dbSize":"900","dbSizeInUse":"100"})").value().db_size, 900);
+}
+
 TEST(EtcdJson, leases) {
   auto granted = parse_lease_grant("{" + header + R"(,"ID":"7300794635878448134","TTL":"3"})");
   ASSERT_TRUE(granted);
