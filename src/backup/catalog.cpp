@@ -50,13 +50,41 @@ Result<StanzaContent> read_stanza(Runner& runner, const Repository& repository) 
 bool is_unused_stanza(Runner& runner, const Repository& repository, const std::string& stanza) {
   const auto has_only_info_files = [&](const std::string& kind) {
     const auto names = list_repository(runner, repository, kind + "/" + stanza);
-    return names && *names == std::vector{kind + ".info", kind + ".info.copy"};
+    return names && std::ranges::all_of(*names, [&](const std::string& name) {
+             return name.empty() || name.starts_with(kind + ".info");
+           });
   };
   return has_only_info_files("backup") && has_only_info_files("archive");
 }
 
+// Fails if a used stanza cannot be read, because it may be the newest.
+Result<std::vector<StanzaContent>> read_stanzas(Runner& runner, Repository repository,
+                                                const std::vector<std::string>& names,
+                                                std::vector<std::string>& unused) {
+  std::vector<StanzaContent> stanzas;
+  std::optional<Error> first_error;
+  std::string choices;
+  for (const std::string& name : names) {
+    repository.plan.stanza = name;
+    auto content = read_stanza(runner, repository);
+    const bool wrong_key = !content && content.error().code == Errc::denied;
+    if (content) {
+      choices += "\n  " + describe(*content);
+      stanzas.push_back(std::move(*content));
+    } else if (wrong_key && is_unused_stanza(runner, repository, name)) {
+      unused.push_back(name);
+    } else {
+      choices += fmt::format("\n  {} ({})", name, wrong_key ? "needs another key" : "unreadable");
+      if (!first_error) first_error = content.error();
+    }
+  }
+  if (!first_error) return stanzas;
+  if (names.size() > unused.size() + 1) first_error->text += ". Use --stanza to select one of these:" + choices;
+  return tl::unexpected(*first_error);
+}
+
 // `selection` explains the choice if there was one.
-Result<StanzaContent> find_stanza(Runner& runner, Repository repository, const std::string& cluster,
+Result<StanzaContent> find_stanza(Runner& runner, const Repository& repository, const std::string& cluster,
                                   std::string& selection) {
   if (auto ours = check_not_wal_g(runner, repository); !ours) return tl::unexpected(ours.error());
   const auto all = list_repository(runner, repository, "backup");
@@ -68,21 +96,10 @@ Result<StanzaContent> find_stanza(Runner& runner, Repository repository, const s
   if (several || (names.empty() && !all->empty()))
     return fail(Errc::denied,
                 fmt::format("{} has backups of {}; select one with --stanza", repository.plan.repo, join(*all, ", ")));
-  std::vector<StanzaContent> stanzas;
   std::vector<std::string> unused;
-  for (const std::string& name : names) {
-    repository.plan.stanza = name;
-    auto content = read_stanza(runner, repository);
-    if (!content && content.error().code == Errc::denied && is_unused_stanza(runner, repository, name)) {
-      unused.push_back(name);
-      continue;
-    }
-    // One that cannot be read may be the newest.
-    if (!content && names.size() > 1)
-      content.error().text += fmt::format(". Use --stanza to select one of {}", join(names, ", "));
-    if (!content) return content;
-    stanzas.push_back(std::move(*content));
-  }
+  auto read = read_stanzas(runner, repository, names, unused);
+  if (!read) return tl::unexpected(read.error());
+  std::vector<StanzaContent>& stanzas = *read;
   if (std::ranges::all_of(stanzas, [](const StanzaContent& each) { return each.stanza.backups.empty(); }))
     return fail(Errc::denied, repository.plan.repo + " has no backup");
   const std::optional<size_t> chosen = newest_stanza(stanzas);

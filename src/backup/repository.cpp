@@ -59,8 +59,12 @@ Options place_of(const Repository& repository) {
   return out;
 }
 
-// Only the status is known: the first request is a HEAD, whose response has no body.
-std::string s3_advice(const wire::BackupPlan& plan, std::string_view error) {
+std::string advice_for(const wire::BackupPlan& plan, std::string_view error) {
+  if (error.find("archive_mode must be enabled") != std::string_view::npos) return " (run pgdba backup enable again)";
+  if (!plan.in_s3()) return {};
+  if (error.find("unable to verify certificate") != std::string_view::npos)
+    return " (a store with a private CA needs --store-ca)";
+  // Only the status is known: the first request is a HEAD, whose response has no body.
   if (error.find("HTTP request failed with 403") != std::string_view::npos)
     return fmt::format(" (check {}, the permissions on the bucket, --region and the clock)",
                        plan.instance_role ? "the instance role" : "the access key and the secret key");
@@ -202,7 +206,7 @@ Result<std::string> pgbackrest(Runner& runner, const Repository& repository, con
   if (!said && said.error().code == Errc::not_found)
     return fail(Errc::unavailable, "pgbackrest is required for backups but is not installed: " +
                                        os::install_hint(os::Package::pgbackrest));
-  if (!said) said.error().text += s3_advice(repository.plan, said.error().text);
+  if (!said) said.error().text += advice_for(repository.plan, said.error().text);
   return said;
 }
 

@@ -7,6 +7,7 @@
 
 #include <algorithm>
 
+#include "base/text.h"
 #include "deploy/common/secrets.h"
 #include "net/certificates.h"
 #include "ops/backup/backup_parts.h"
@@ -134,18 +135,53 @@ Outcome<void> check_shared_directory(const BackupSite& site, const std::string& 
   return seen;
 }
 
+void report_key(const Progress& progress, const Setup& setup) {
+  const Secret& key = setup.repository.keys.cipher;
+  if (setup.new_key) {
+    progress.say(fmt::format(
+        "The new backups (stanza {}) are encrypted with a new key. The key is shown only once. Store it outside these "
+        "hosts: if they are lost, nothing can be restored without it:\n\n  PGDBA_BACKUP_KEY={}\n",
+        setup.repository.plan.stanza, key.reveal()));
+  } else if (!key.empty()) {
+    progress.say(
+        "The backups are encrypted with the existing key. If you have no copy, save repo1-cipher-pass from "
+        "DATA_DIRECTORY.pgdba/backup/pgbackrest.conf on a member.");
+  }
+}
+
+// The cluster may replace a lost one whose backups have not been restored yet.
+void warn_of_earlier_backups(const Progress& progress, const BackupSite& site, const backup::Repository& repository) {
+  const auto catalog = site.run(site.any_member(), job("catalog", repository)).map(backup::catalog_of);
+  if (!catalog) return progress.warn("could not check for earlier backups: " + catalog.error().text);
+  if (catalog->earlier.empty()) return;
+  progress.warn(
+      fmt::format("{} already has backups of a cluster named {}: {}. Restoring them requires --stanza, and their own "
+                  "key if they are encrypted, so keep that key",
+                  repository.plan.repo, site.name(), join(catalog->earlier, ", ")));
+}
+
+// A broken repository is a reason to disable backups, so a failure is only a warning.
+void archive_remaining_wal(Progress& progress, const BackupSite& site) {
+  if (site.action->before.standby_cluster()) return;
+  progress.phase("archiving the newest WAL");
+  if (const auto archived = site.run_on_leader(job("flush")); !archived)
+    progress.warn("the newest writes may not be archived: " + archived.error().text);
+}
+
+std::string repository_options(const wire::BackupPlan& plan) {
+  std::string out = "--repo " + plan.repo;
+  if (plan.in_s3()) out += " --region " + plan.region;
+  return plan.endpoint.empty() ? out : out + " --endpoint " + plan.endpoint;
+}
+
 Outcome<void> begin_archiving(Progress& progress, const BackupSite& site, const Setup& setup) {
   const wire::BackupPlan& plan = setup.repository.plan;
   if (auto shared = plan.in_s3() ? Outcome<void>() : check_shared_directory(site, plan.repo); !shared) return shared;
   if (auto made = site.run(site.any_member(), job("create", setup.repository)); !made)
     return tl::unexpected(made.error());
-  if (setup.new_key) {
-    progress.say(
-        fmt::format("The backups are encrypted with a new key, which replaces any key of an interrupted attempt. The "
-                    "key is shown only once. Store it outside these hosts: if they are "
-                    "lost, nothing can be restored without it:\n\n  PGDBA_BACKUP_KEY={}\n",
-                    setup.repository.keys.cipher.reveal()));
-  }
+  report_key(progress, setup);
+  if (!setup.takes_over && (!site.plan || site.plan->repo != plan.repo))
+    warn_of_earlier_backups(progress, site, setup.repository);
   if (auto kept = site.run_on_all(job("settle", setup.repository)); !kept) return kept;
   const wire::JsonValue& before = site.config["postgresql"]["parameters"];
   wire::JsonValue parameters;
@@ -213,6 +249,8 @@ Done backup_disable(Context& context, const BackupOptions& options) {
           context.progress.confirm(fmt::format("Stop {}? Later writes will not be recoverable from backups.", what));
       !sure)
     return tl::unexpected(sure.error());
+  context.progress.restart_clock();
+  archive_remaining_wal(context.progress, *site);
   const wire::JsonValue& before = site->config["postgresql"]["parameters"];
   wire::JsonValue parameters = wire::JsonValue::object();
   // With an empty command, PostgreSQL would keep all WAL.
@@ -224,9 +262,10 @@ Done backup_disable(Context& context, const BackupOptions& options) {
       parameters_patch(std::move(parameters)).set(wire::kBackupKey, wire::JsonValue().set("enabled", false)));
   if (!set) return tl::unexpected(set.error());
   context.progress.say(
-      fmt::format("WAL archiving is stopped for {0}. Existing backups remain in {1} and their keys on the members; "
-                  "restore them with `pgdba restore --repo {1} --name {0} --to latest`",
-                  site->name(), site->plan->repo));
+      fmt::format("WAL archiving is stopped for {0}. Existing backups remain in {1}, and their keys on the members "
+                  "until you enable another repository; "
+                  "restore them with `pgdba restore {2} --name {0} --to latest`",
+                  site->name(), site->plan->repo, repository_options(*site->plan)));
   return Exit::done;
 }
 

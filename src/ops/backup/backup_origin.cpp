@@ -89,6 +89,11 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
   }
   wire::JsonValue listing = keyless ? job("catalog") : job("catalog", out.repository);
   auto catalog = site.run(site.any_member(), listing);
+  if (!catalog && its_own && catalog.error().exit == Exit::refused && place.stanza.empty())
+    catalog.error().next = fmt::format(
+        "pgdba backup list{}   without PGDBA_BACKUP_KEY; to read the backups of an earlier cluster, pass one of the "
+        "other stanzas to --stanza",
+        site.flag());
   if (!catalog) return tl::unexpected(catalog.error());
   out.catalog = backup::catalog_of(*catalog);
   // The leader is asked after the archive, so that a failover in between cannot make a new timeline look foreign.
@@ -107,6 +112,9 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
         fmt::format("stanza {} ends before the last upgrade or in-place restore; to back up the current data, run: "
                     "pgdba backup enable{}",
                     out.catalog.stanza.name, site.flag()));
+  if (its_own && flush && !own->plan.enabled)
+    progress.warn(
+        "backups are disabled, so the archive lacks all writes since then, and `latest` does not restore them");
   out.repository.plan.stanza = out.catalog.stanza.name;
   out.name = its_own ? site.name() : backup::cluster_of(out.catalog.stanza.name);
   return choose_reader(out).map([&] { return out; });
@@ -173,8 +181,13 @@ Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Recover
 void name_other_stanzas(const Progress& progress, const Origin& origin, const RestoreOptions& options,
                         const backup::RecoveryTarget& target) {
   const backup::Catalog& catalog = origin.catalog;
-  if (target.kind != backup::RecoveryTarget::Kind::time || catalog.earlier.empty() || !options.place.stanza.empty())
-    return;
+  if (catalog.earlier.empty() || !options.place.stanza.empty()) return;
+  if (!options.place.repo.empty() && catalog.selection.empty())
+    return progress.warn(fmt::format(
+        "using the current cluster's own stanza {}, which lacks the data of an earlier cluster with this name and the "
+        "writes that a rollback or an in-place restore has discarded; other stanzas (select with --stanza): {}",
+        catalog.stanza.name, join(catalog.earlier, ", ")));
+  if (target.kind != backup::RecoveryTarget::Kind::time) return;
   progress.say(
       fmt::format("using stanza {}, which lacks the writes that a rollback or an in-place restore has discarded; other "
                   "stanzas (select with --stanza): {}",

@@ -32,7 +32,8 @@ Outcome<backup::RecoveryTarget> read_recovery_target(const Progress& progress, c
                                                      WallTime now);
 Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::RecoveryTarget target,
                                            const std::string& label);
-// A time can lie in two histories of a cluster, and only the current one is used by default.
+// A time can lie in two histories of a cluster, and only the current one is used by default. A cluster that replaces
+// a lost one also uses its own stanza, although --repo probably refers to the backups of the lost one.
 void name_other_stanzas(const Progress& progress, const Origin& origin, const RestoreOptions& options,
                         const backup::RecoveryTarget& target);
 std::string describe(const Origin& origin, const backup::RestoreOrder& order);

@@ -2,10 +2,12 @@
 import json
 import os
 import pathlib
+import shutil
 import subprocess
 
 import pytest
 
+from harness import backups
 from harness.backups import Store
 from harness.cluster import PROGRAM
 from harness.commands import pgdba
@@ -90,12 +92,36 @@ def test_an_unused_stanza_with_another_key_is_ignored(lone):
     assert json.loads(output_of(lone, "backup", "list", "-o", "json"))["other_stanzas"] == []
 
     def list_copy(code):
-        copy = f"{lone.directory}/copy-{code}"
+        copy = f"{lone.directory}/copy"
+        shutil.rmtree(copy, ignore_errors=True)
         subprocess.run(["cp", "-a", repository, copy], check=True)
         return output_of(lone, "backup", "list", "--repo", copy, code=code, PGDBA_BACKUP_KEY=KEY, PGPASSWORD="Super1")
     assert f"ignoring stanza {unused}" in list_copy(0)
+    os.remove(f"{repository}/backup/{unused}/backup.info.copy")
+    assert f"ignoring stanza {unused}" in list_copy(0)
     os.mkdir(f"{repository}/archive/{unused}/15-1")
-    assert f"could not read {unused}" in list_copy(3), "a stanza with WAL may be the current one"
+    assert f"{unused} (needs another key)" in list_copy(3), "a stanza with WAL may be the current one"
+
+
+def test_a_replacement_cluster_names_the_backups_of_the_lost_one(make_cluster):
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    with_key = {"environment": cluster.environment(PGDBA_BACKUP_KEY=KEY)}
+    place = ("--repo", backups.repository(cluster))
+    enable = ("enable", *place, "--encrypt", "--yes", "--every=never")
+    cluster.primary().sql("create table kept as select 1")
+    assert "already has backups" not in backups.backup(cluster, *enable, **with_key).err
+    lost = backups.listed(cluster)["stanza"]
+    cluster.purge()
+    cluster.up()
+
+    assert f"already has backups of a cluster named {cluster.name}: {lost}" in backups.backup(cluster, *enable).err
+    assert "encrypted with the existing key" in backups.backup(cluster, *enable).err
+    restore = ("restore", "--name", cluster.name, *place, "--to", "latest", "--in-place", "--confirm", cluster.name)
+    assert f"(select with --stanza): {lost}" in cluster.run(*restore, "--dry-run").err
+    assert "other stanzas to --stanza" in cluster.run(*restore, code=3, **with_key).err
+    cluster.run(*restore, "--stanza", lost, seconds=200, **with_key)
+    assert cluster.primary().sql("table kept")[0] == "1"
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root for a mount namespace")

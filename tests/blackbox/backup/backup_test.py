@@ -144,14 +144,17 @@ def test_schedule_retention_and_a_repository_that_outlives_its_cluster(make_clus
     wait_until("two backups come by themselves", 90, lambda: len(listed(cluster)["backups"]) >= 3, every=2)
     enable(cluster)
     newest = backup(cluster, "--full", "-o", "json").json()["label"]
+    cluster.primary().sql("create table just_before_disable as select 1")
     assert f"--repo {repository(cluster)} --name {cluster.name} --to latest" in backup(cluster, "disable", "--yes").err
     backup(cluster, code=3)
+    assert "lacks all writes since then" in cluster.run("restore", "--name", cluster.name, "--to", "latest", "--in-place", "--dry-run").err
     cluster.down()
     old = listed(cluster)
     assert [one["label"] for one in old["backups"]] == [newest]
     cluster.purge()
     with Restored(cluster, "--repo", repository(cluster), "--to", "latest") as restored:
         assert restored.sql(WORDS)[0] == "first"
+        assert restored.sql("table just_before_disable")[0] == "1"
         refused = cluster.run("backup", "enable", "--repo", repository(cluster), "--stanza", old["stanza"], "--name", restored.name, "--yes", code=3)
         assert "must not archive there" in refused.err
 
