@@ -83,6 +83,8 @@ class Deployment {
   virtual FullSight status(Rest& rest, Duration timeout) const = 0;
   // Adds the etcd members on other servers, and their problems, to a status. Too slow for polling while one is down.
   virtual void check_etcd(Context&, FullSight&, Duration /*timeout*/) const {}
+  // Likewise, adds the poolers that are down, unless status() reports them.
+  virtual void check_poolers(Context&, Sight&, Duration /*timeout*/) const {}
   virtual Hints hints(const std::string& service) const = 0;
   virtual LocalFiles files() const = 0;
   virtual std::vector<CertificateExpiry> certificates(Context&) const { return {}; }

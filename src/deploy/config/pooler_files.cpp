@@ -25,9 +25,9 @@ std::string pooler_ini_text(const ClusterFile& cluster) {
 std::string own_ini_text(const std::vector<std::string>& databases) {
   std::string out =
       R"(; Your settings. They override pooler.ini, and `pgdba up` never overwrites this file.
-; Changes take effect when the pooler starts: `pgdba stop pooler`, then `pgdba start pooler`.
+; Changes take effect on RELOAD, or when the pooler starts: `pgdba stop pooler`, then `pgdba start pooler`.
 
-; Settings, before the first section header:
+; Settings go before the first section header. A [pgbouncer] header would reset those of pooler.ini.
 ; default_pool_size = 50
 
 [databases]

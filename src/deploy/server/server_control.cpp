@@ -15,6 +15,10 @@ namespace pgdba::deploy {
 
 namespace {
 
+// A service with an invalid configuration exits sooner, and is then restarted.
+constexpr Duration kStableRun = 1s;
+constexpr int kMaxEarlyExits = 2;
+
 class ServerServices : public ServiceControl {
  public:
   ServerServices(const ServerDeployment& deployment, const NodeFile& node, os::Identity owner, Verb verb,
@@ -40,12 +44,21 @@ class ServerServices : public ServiceControl {
     const bool start = verb == Verb::start;
     if (start && !is_down(name)) return name + " is already running";
     const std::string logs = fmt::format("sudo pgdba logs{} {}", deployment_.target().flag(), name);
-    const Wait wait(os::boot_now() + timeout_, 50ms);
+    const Wait wait(os::boot_now() + timeout_ + (start ? kStableRun : Duration()), 50ms);
     if (auto done = request(verb, name); !done) return tl::unexpected(as_failure(done.error(), logs));
-    for (;;) {
+    int64_t last_pid = 0;
+    BootTime changed_at;
+    for (int exits = 0;;) {
       const auto pid = main_pid(name);
       if (!pid) return tl::unexpected(as_failure(pid.error(), logs));
-      if (start && *pid != 0) return fmt::format("started {} (process {})", name, *pid);
+      if (*pid != last_pid) {
+        if (last_pid != 0) ++exits;
+        last_pid = *pid;
+        changed_at = os::boot_now();
+      }
+      if (start && exits >= kMaxEarlyExits) return give_up(Exit::failed, name + " exits soon after each start", logs);
+      if (start && *pid != 0 && os::boot_now() >= changed_at + kStableRun)
+        return fmt::format("started {} (process {})", name, *pid);
       if (!start && *pid == 0) return "stopped " + name;
       if (!wait.more()) return give_up(Exit::timed_out, fmt::format("{} has not {} yet", name, past(verb)), logs);
     }

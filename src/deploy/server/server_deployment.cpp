@@ -8,6 +8,7 @@
 #include "deploy/server/etcd/etcd_check.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/node_copy.h"
+#include "deploy/server/pooler_check.h"
 #include "os/files.h"
 
 namespace pgdba::deploy {
@@ -19,6 +20,10 @@ Outcome<os::Identity> ServerDeployment::owner() const {
 void ServerDeployment::check_etcd(Context& context, FullSight& full, Duration timeout) const {
   full.quorum = check_etcd_quorum(context, node_, timeout);
   for (const auto& problem : full.quorum->problems) full.sight.problems.push_back(problem.text);
+}
+
+void ServerDeployment::check_poolers(Context& context, Sight& status, Duration timeout) const {
+  add_pooler_findings(context.loop, node_, timeout, status);
 }
 
 Hints ServerDeployment::hints(const std::string& service) const {

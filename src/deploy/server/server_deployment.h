@@ -15,6 +15,7 @@ class ServerDeployment final : public ExternalDeployment {
   }
 
   void check_etcd(Context& context, FullSight& full, Duration timeout) const override;
+  void check_poolers(Context& context, Sight& status, Duration timeout) const override;
   Hints hints(const std::string& service) const override;
   LocalFiles files() const override;
   std::vector<CertificateExpiry> certificates(Context& context) const override;

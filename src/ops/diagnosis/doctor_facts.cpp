@@ -52,6 +52,7 @@ void problem_facts(const deploy::FullSight& full, const std::string& reason, con
     Fact fact = commands.row(part).set("text", text).set("part", part).set("state", state);
     if (const MemberSight* member = full.sight.find(part)) add_remedy(full.sight, *member, fact);
     if (text.starts_with("the supervisor ")) fact.set("logs", "pgdba up" + commands.flag());
+    if (text.starts_with("the pooler on ")) fact.set("logs", "sudo pgdba logs pooler" + commands.flag());
     if (full.quorum) {
       const auto found = std::ranges::find(full.quorum->problems, text, &deploy::EtcdQuorum::Problem::text);
       if (found != full.quorum->problems.end()) fact.set("remedy", found->remedy);
@@ -188,6 +189,13 @@ void cluster_facts(const Sight& cluster, const std::string& config, const Comman
   backup_facts(cluster, config, commands, facts);
 }
 
+// `recover` must write to etcd, and may discard writes that would be available again once etcd is.
+void remove_recovery_advice(Facts& facts) {
+  std::erase_if(facts[doctor::kProblems], [](const Fact& problem) {
+    return problem.is("text", "no leader") || problem.text("text").find("cluster recover") != std::string::npos;
+  });
+}
+
 }  // namespace
 
 Commands::Commands(const Deployment& deployment, const Sight& cluster,
@@ -218,6 +226,9 @@ void status_facts(const deploy::FullSight& full, const std::string& config, cons
   problem_facts(full, reason, commands, facts);
   flow_facts(full.sight, commands, facts);
   warning_facts(full, commands, facts);
+  if (std::ranges::any_of(facts[doctor::kEtcd],
+                          [](const Fact& row) { return row.text("text").starts_with("etcd is full"); }))
+    remove_recovery_advice(facts);
   member_facts(full.sight, commands, facts);
   cluster_facts(full.sight, config, commands, facts);
 }
@@ -251,11 +262,8 @@ void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& c
     return;
   }
   facts[doctor::kQuorum].push_back(std::move(fact));
-  // `recover` needs etcd, and may discard writes that would be available again once etcd is.
-  std::erase_if(facts[doctor::kProblems], [&](const Fact& problem) {
-    return problem.text("text").starts_with(lost) || problem.is("text", "no leader") ||
-           problem.text("text").find("cluster recover") != std::string::npos;
-  });
+  std::erase_if(facts[doctor::kProblems], [&](const Fact& problem) { return problem.text("text").starts_with(lost); });
+  remove_recovery_advice(facts);
 }
 
 void disk_facts(const deploy::LocalFiles& files, const Commands& commands, Facts& facts) {

@@ -211,6 +211,7 @@ Examination examine_without_sql(Context& context, Rest& rest, const Deployment& 
   const auto metrics = fetch_config_and_metrics(rest, seen, std::max<Duration>(timeout, 2s));
   if (thorough) await_backup_figures(rest, deployment, seen, timeout);
   deployment.check_etcd(context, seen.full, timeout);
+  deployment.check_poolers(context, seen.full.sight, timeout);
   if (seen.full.quorum && !seen.full.quorum->unchecked.empty())
     seen.unknown.push_back({"", seen.full.quorum->unchecked});
   for (size_t i = 0; i < status.members.size(); ++i)

@@ -77,6 +77,18 @@ def test_a_full_etcd_stops_nobody(cluster):
     cluster.wait_healthy()
 
 
+def test_doctor_does_not_advise_recovery_while_etcd_is_full(make_cluster):
+    cluster = make_cluster()
+    cluster.up()
+    leader, etcd = cluster.primary(), cluster.etcd_endpoints()[0]
+    member = ask_etcd(etcd, "/v3/maintenance/status")["header"]["member_id"]
+    ask_etcd(etcd, "/v3/maintenance/alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
+    cluster.run("kill", leader.name, "--name", cluster.name, "--no-wait", "--yes")
+    wait_until("there is no leader", 60, lambda: "no leader" in cluster.status(code=None)["problems"], every=1)
+    advice = cluster.run("doctor", "--name", cluster.name, code=None).out
+    assert "etcdctl alarm disarm" in advice and "cluster recover" not in advice
+
+
 def test_status_names_an_etcd_that_ends_renewed_leases(cluster):
     """Debian 12's 3.4.23 does; a primary that loses its lock for nothing should not be a riddle."""
     version = ask_etcd(cluster.etcd_endpoints()[0], "/v3/maintenance/status")["version"]

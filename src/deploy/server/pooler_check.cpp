@@ -1,0 +1,51 @@
+#include "deploy/server/pooler_check.h"
+
+#include <fmt/format.h>
+
+#include "deploy/wait.h"
+#include "net/port.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+constexpr Duration kPoolerProbe = 250ms;
+
+Task<Result<net::Probe>> probe_pooler_port(net::Loop& loop, std::string address) {
+  // The first attempt leaves no entry in the log of a running pooler.
+  const BootTime deadline = loop.after(kPoolerProbe);
+  if (co_await net::port_is_open(loop, address, kPoolerPort, deadline)) co_return net::Probe::accepted;
+  co_return co_await net::probe_tcp(loop, std::move(address), kPoolerPort, deadline);
+}
+
+bool pooler_keeps_refusing(net::Loop& loop, const std::string& address, const Wait& wait) {
+  while (net::run_blocking(loop, probe_pooler_port(loop, address), loop.after(2 * kPoolerProbe)) ==
+         net::Probe::refused) {
+    if (!wait.more()) return true;
+  }
+  return false;
+}
+
+std::string pooler_down_text(const std::string& server) {
+  return fmt::format("the pooler on {} refuses connections to port {}; on that server, run: sudo pgdba start pooler",
+                     server, kPoolerPort);
+}
+
+}  // namespace
+
+void add_pooler_findings(net::Loop& loop, const NodeFile& node, Duration timeout, Sight& status) {
+  const Wait wait(loop.after(timeout), 250ms);
+  const auto agent_responds = [&](const Server& server) {
+    const MemberSight* member = status.find(server.name);
+    return member != nullptr && member->status;
+  };
+  if ((node.self.role == Role::pooler || agent_responds(node.self)) && pooler_keeps_refusing(loop, "127.0.0.1", wait) &&
+      pooler_keeps_refusing(loop, node.self.address, wait))
+    status.problems.push_back(pooler_down_text(node.self.name));
+  for (const Server& server : node.servers) {
+    if (server.name != node.self.name && agent_responds(server) && pooler_keeps_refusing(loop, server.address, wait))
+      status.warnings.push_back(pooler_down_text(server.name));
+  }
+}
+
+}  // namespace pgdba::deploy
