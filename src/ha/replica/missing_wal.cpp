@@ -13,10 +13,15 @@ void MissingWal::completed(const Finished& finished) {
 
 bool MissingWal::detect(Step& step) {
   const model::PgAnswers& answers = step.answers();
-  if (search_.from != answers.flush_lsn || search_.term != step.current_term() || !answers.streaming_from.empty()) {
-    search_ = {answers.flush_lsn, step.current_term(), step.now, false, {}};
+  // Between two connections, flush_lsn falls back to the last complete record.
+  const bool moved = answers.flush_lsn > search_.from || answers.replay_lsn != search_.replayed;
+  if (moved || search_.term != step.current_term() || !answers.streaming_from.empty()) {
+    search_ = {answers.flush_lsn, answers.replay_lsn, step.current_term(), step.now, false, answers.receiver_pid, {}};
   }
-  search_.starved = search_.starved || answers.starved;
+  // If restore_command takes longer than the retry interval, PostgreSQL never waits. It starts a walreceiver only
+  // after the other sources have failed.
+  const bool new_receiver = answers.receiver_pid != 0 && answers.receiver_pid != search_.receiver_pid;
+  search_.starved = search_.starved || answers.starved || new_receiver;
   const BootTime overdue_at = search_.since + (answers.has_archive ? waits::kNextWalFromArchive : waits::kNextWal);
   if (!search_.starved || step.now < overdue_at) {
     step.wake(overdue_at);

@@ -193,7 +193,8 @@ std::optional<RawAnswers> read_answers(const net::Rows& rows, BootTime asked_at,
   answers.receiver_pid = static_cast<int>(rows.integer(0, "receiver_pid").value_or(0));
   // The state says "streaming" before the upstream has agreed to stream. It has, once bytes were written or the
   // walreceiver waits for some in its main loop (connecting and asking are other wait events).
-  bool agreed = rows.text(0, "written_lsn").has_value() || text_of(rows, "receiver_wait") == "WalReceiverMain";
+  out.receiver_has_written = rows.text(0, "written_lsn").has_value();
+  bool agreed = out.receiver_has_written || text_of(rows, "receiver_wait") == "WalReceiverMain";
   out.receiver_streams = text_of(rows, "status") == "streaming" && agreed;
   answers.streaming_timeline =
       out.receiver_streams ? static_cast<uint32_t>(rows.integer(0, "received_tli").value_or(0)) : 0;

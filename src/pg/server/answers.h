@@ -25,6 +25,7 @@ struct RawAnswers {
   Lsn receive_lsn;               // 0: no walreceiver was ever started by this postmaster
   bool has_walreceiver = false;  // its process exists
   bool receiver_streams = false;
+  bool receiver_has_written = false;
   std::string sender_host;
   uint16_t sender_port = 0;
   std::string startup_wait;  // wait event of the startup process; empty: none, or no such process

@@ -17,6 +17,7 @@
 #include "pg/server/local_login.h"
 #include "pg/server/log_tail.h"
 #include "pg/server/processes.h"
+#include "pg/server/stream_filter.h"
 #include "pg/wal/history.h"
 #include "pg/wal/probe_file.h"
 #include "pg/wal/replay_timeline.h"
@@ -64,6 +65,7 @@ struct Observer::Impl {
     bool exhausted = false;
     bool was_running = false;
     uint32_t received_timeline = 0;  // of the last walreceiver seen streaming
+    StreamFilter stream;
     std::string proved_nonce;
     std::optional<Drained> drained;  // at these positions replay was seen to have nothing left to read
     std::optional<KnownTimeline> identified;
@@ -435,6 +437,9 @@ Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
   denied.clear();
   auto loaded = loaded_config(*raw);
   if (loaded && !hba_taken) loaded->gate_closed = false;
+  const int receiver = raw->receiver_streams ? raw->answers.receiver_pid : 0;
+  raw->receiver_streams = learned.stream.is_streaming(receiver, raw->receiver_has_written, loop.now());
+  if (!raw->receiver_streams) raw->answers.streaming_timeline = 0;
   raw->answers.streaming_from = streaming_from(*raw, loaded);
   if (raw->answers.in_recovery) {
     if (loaded && loaded->freeze_nonce != nonce) calls = {};

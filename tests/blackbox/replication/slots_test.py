@@ -27,16 +27,30 @@ def test_a_replica_that_was_stopped_finds_its_wal(cluster):
     assert os.path.exists(marked)
 
 
-def test_a_replica_whose_wal_is_gone_says_so_and_is_cloned_anew(cluster):
-    """It asked for a removed segment five times a second for ever, and `status` only said that it does not stream."""
-    leader, (away, _) = cluster.primary(), cluster.replicas()
-    configure(cluster, "member_slots_ttl=0", "postgresql.clone_on_missing_wal=false")
+def remove_its_wal(cluster, leader, away):
     marked = mark(away)
     cluster.act("stop", away.name)
     wait_until("its slot is gone", 60, lambda: away.name.replace("-", "_") not in slots(leader))
     write_segments(leader, 12)
     leader.sql("checkpoint", 30)
     cluster.act("start", away.name)
+    return marked
+
+
+def test_a_slow_archive_does_not_hide_that_wal_is_gone(cluster):
+    leader, (away, _) = cluster.primary(), cluster.replicas()
+    configure(cluster, "member_slots_ttl=0", "postgresql.parameters.restore_command=sleep 0.25; false")
+    marked = remove_its_wal(cluster, leader, away)
+    wait_until("it is cloned again", 90, lambda: not os.path.exists(marked), every=0.5)
+    configure(cluster, "member_slots_ttl=1800", "postgresql.parameters.restore_command=null")
+    cluster.wait_healthy()
+
+
+def test_a_replica_whose_wal_is_gone_says_so_and_is_cloned_anew(cluster):
+    """It asked for a removed segment five times a second for ever, and `status` only said that it does not stream."""
+    leader, (away, _) = cluster.primary(), cluster.replicas()
+    configure(cluster, "member_slots_ttl=0", "postgresql.clone_on_missing_wal=false")
+    marked = remove_its_wal(cluster, leader, away)
     said = wait_until("status says why", 60, lambda: (lambda text: text if "is no longer available on" in text else None)(warnings(cluster)))
     assert f"pgdba cluster reinit {away.name}" in said
     assert os.path.exists(marked)
