@@ -33,7 +33,7 @@ foreach(folder base model wire conf ha pool doctor guardian os net dcs pg agent 
     # PqTest.* share one PostgreSQL, so they run as one test. Those that start several servers, seconds each, are left out
     # of the inner loop.
     set(slow "Cluster.*:StartSettingsLive.*:Primary.*:Wal.*")
-    gtest_discover_tests(unit_${folder} DISCOVERY_MODE PRE_TEST DISCOVERY_TIMEOUT 60 TEST_FILTER "-PqTest.*:${slow}" PROPERTIES TIMEOUT 300)
+    gtest_discover_tests(unit_${folder} DISCOVERY_MODE PRE_TEST DISCOVERY_TIMEOUT 60 TEST_FILTER "-PqTest.*:${slow}" PROPERTIES TIMEOUT 300 LABELS ${folder})
     if(folder STREQUAL "pg")
       gtest_discover_tests(unit_${folder} DISCOVERY_MODE PRE_TEST DISCOVERY_TIMEOUT 60 TEST_FILTER "${slow}" TEST_LIST unit_pg_SLOW PROPERTIES TIMEOUT 300 LABELS slow)
     endif()

@@ -23,6 +23,14 @@
 
 #include "os/identity.h"
 
+#ifdef __SANITIZE_THREAD__
+// ThreadSanitizer treats clone() as fork(). With shared memory, it then ignores the locks of the parent thread.
+extern "C" int __clone(int (*)(void*), void*, int, void*, ...);
+static constexpr auto clone_process = __clone;
+#else
+static constexpr auto clone_process = clone;
+#endif
+
 namespace pgdba::os {
 namespace {
 
@@ -180,7 +188,7 @@ Result<Spawned> spawn(SpawnPlan plan) {
   pthread_sigmask(SIG_SETMASK, &all, &before);
   int pidfd = -1;
   int flags = CLONE_VM | CLONE_VFORK | CLONE_PIDFD | SIGCHLD;
-  pid_t pid = clone(child_main, static_cast<char*>(stack) + stack_bytes, flags, &context, &pidfd);
+  pid_t pid = clone_process(child_main, static_cast<char*>(stack) + stack_bytes, flags, &context, &pidfd);
   int clone_error = errno;
   pthread_sigmask(SIG_SETMASK, &before, nullptr);
   munmap(stack, stack_bytes);

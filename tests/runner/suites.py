@@ -10,7 +10,6 @@ from .docker import ComposeTests
 from .schedules import Schedules
 
 SCHEDULES = Schedules()
-MUTATIONS = r"Mutation\."
 
 
 class Command:
@@ -147,7 +146,8 @@ LONG = {
 PARTS = {
     **LONG,
     "clang": Suite("all", unit_tests=[UnitTests("unit tests, clang", "clang", ["-LE", "slow"])]),
-    "tsan": Suite("all", unit_tests=[UnitTests("unit tests under ThreadSanitizer", "tsan", ["-LE", "slow", "-E", MUTATIONS])],
+    # The simulator and the state machines have only one thread.
+    "tsan": Suite("all", unit_tests=[UnitTests("unit tests under ThreadSanitizer", "tsan", ["-LE", "^(slow|sim|ha|pool)$"])],
                   commands=[toolchain_check("the pooler under ThreadSanitizer", "tsan-pooler")]),
     "asan-pooler": Suite("all", commands=[toolchain_check("the pooler under ASan and UBSan", "asan-pooler")]),
     "distributions": Suite("all", machine.lacks_root, commands=[

@@ -8,6 +8,7 @@
 #include <sys/epoll.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
+#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -192,7 +193,8 @@ TlsStream::Step Socket::shake_hands() {
 
 void Socket::discard_input() {
   constexpr size_t kMost = 1 << 20;
-  ::recv(fd, nullptr, kMost, MSG_DONTWAIT | MSG_TRUNC);  // copies nothing; on a unix socket, which needs it less, it fails
+  // Copies nothing; on a unix socket, which needs it less, it fails. Sanitizers would report recv() as a write.
+  ::syscall(SYS_recvfrom, fd, nullptr, kMost, MSG_DONTWAIT | MSG_TRUNC, nullptr, nullptr);
 }
 
 void Socket::say_goodbye() {
