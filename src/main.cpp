@@ -14,6 +14,7 @@
 #include "deploy/keeper.h"
 #include "deploy/supervisor/supervisor.h"
 #include "guardian/guardian.h"
+#include "net/helpers.h"
 #include "os/executable.h"
 #include "pooler/main.h"
 #include "upgrade/main.h"
@@ -27,6 +28,7 @@ bool called_pgbouncer(std::string_view path) { return path.substr(path.rfind('/'
 }  // namespace
 
 int main(int argc, char** argv) {
+  pgdba::net::disable_openssl_cleanup();
   if (argc > 0 && called_pgbouncer(argv[0])) {
     return pgdba::pooler::pooler_main(std::vector<std::string>(argv + 1, argv + argc), "pgbouncer");
   }

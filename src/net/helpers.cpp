@@ -1,5 +1,6 @@
 #include "net/helpers.h"
 
+#include <openssl/crypto.h>
 #include <pthread.h>
 
 #include <chrono>
@@ -77,5 +78,7 @@ void Helpers::close() {
   shared_->wake.notify_all();
   shared_->ended.wait_for(lock, std::chrono::seconds(1), [&] { return shared_->threads == 0; });
 }
+
+void disable_openssl_cleanup() { OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr); }
 
 }  // namespace pgdba::net

@@ -9,6 +9,9 @@
 
 namespace pgdba::net {
 
+// Helper threads are not joined, so they can still be in OpenSSL when the process exits. Call before its first use.
+void disable_openssl_cleanup();
+
 class Helpers {
  public:
   explicit Helpers(int limit);
