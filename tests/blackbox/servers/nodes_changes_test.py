@@ -1,11 +1,13 @@
 """Servers that come, go, are cut off or lose their power, and certificates that end: what happens to a cluster of `pgdba node` in years."""
+import concurrent.futures
 import os
 import re
 import time
 
 import pytest
 
-from harness.node_etcd import etcd_status
+from harness.cluster import PROGRAM
+from harness.node_etcd import etcd_status, etcdctl, member_ids
 from harness.nodes import CONFIG_DIR, Writer, create, end_of, install, join, listed, sign, three, votes, write
 from harness.tree import ROOT
 from harness.waiting import stays, wait_until
@@ -45,6 +47,24 @@ def test_leave_and_replace(servers):
     db4.power_off()
     wait_until("etcd has no leader", 60, lambda: "leader" not in etcd_status(db2), every=0.5)
     assert "etcd" in db2.pgdba("node", "leave", "db4", "--yes", code=4).err
+
+
+def test_leave_accepts_etcd_changes_that_have_already_happened(servers):
+    """A lost response has the same effect. The command waits for the member key between its checks and its changes."""
+    _, db1, _, db3 = three(servers)
+    (db4,) = servers(1)
+    join(db4, db1.pgdba("node", "token").out.split()[-1])
+    ids, key, log = member_ids(db1), "/service/prod/members/db3", "/var/lib/leave.log"
+    db3.power_off()
+    wait_until("the key has no lease", 60, lambda: etcdctl(db1, "put", key, "{}").out, every=0.5)
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        leave = threads.submit(db1.command, "sh", "-c", f'"$0" node leave db3 --yes --timeout 120 2> {log}', PROGRAM, seconds=200, code=None)
+        wait_until("the command waits", 60, lambda: "waiting for the lease" in db1.command("cat", log).out, every=0.5)
+        for change, name in (("promote", "db4"), ("remove", "db3")):
+            wait_until(f"{change} {name}", 60, lambda: etcdctl(db1, "member", change, f"{ids[name]:x}").out, every=0.5)
+        etcdctl(db1, "del", key)
+        assert leave.result().code == 0, db1.command("cat", log).out
+    assert sorted(listed(db1)) == ["db1", "db2", "db4"] and votes(db1) == ["voter"] * 3
 
 
 def test_the_first_of_two_servers_leaves(servers):

@@ -20,6 +20,7 @@ struct Places {
   std::optional<uint64_t> leaving;    // its etcd member, if it has one
   std::optional<uint64_t> successor;  // a learner that gets its vote
   size_t voters = 0;                  // that are left, the successor among them
+  size_t members = 0;                 // before the removal
 };
 
 template <class T>
@@ -53,6 +54,7 @@ Outcome<Places> check_quorum(Context& context, EtcdMembers& etcd, const NodeFile
   auto members = ask(context, etcd.list(context.loop.after(6s)), "etcd");
   if (!members) return tl::unexpected(members.error());
   Places out;
+  out.members = members->size();
   bool votes = false;
   size_t alive = 0;
   std::optional<uint64_t> learner;
@@ -103,7 +105,13 @@ Outcome<void> forget(Context& context, EtcdMembers& etcd, dcs::Store& store, con
   if (places.leaving) {
     // For some seconds after members have lost or found each other etcd changes nothing.
     auto gone = wait_until(node, context.loop.after(30s), "etcd to remove the member", [&] {
-      return net::run_blocking(context.loop, etcd.remove(*places.leaving, soon()), soon());
+      auto removed = net::run_blocking(context.loop, etcd.remove(*places.leaving, soon()), soon());
+      if (removed) return removed;
+      // The response may have been lost. The count excludes a member that lost its data and lists only itself.
+      const auto left = net::run_blocking(context.loop, etcd.list(soon()), soon());
+      const bool absent = left && left->size() + 1 >= places.members &&
+                          std::ranges::count(*left, *places.leaving, &EtcdMember::id) == 0;
+      return absent ? Result<void>() : removed;
     });
     if (!gone) return gone;
   }

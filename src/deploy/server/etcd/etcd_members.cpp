@@ -114,6 +114,7 @@ Task<Result<void>> EtcdMembers::promote(uint64_t id, BootTime deadline) {
   const auto learner = std::ranges::find(*members, id, &EtcdMember::id);
   if (learner == members->end() || learner->peer_urls.empty())
     co_return fail(Errc::unavailable, "the learner is no longer an etcd member");
+  if (!learner->learner) co_return Result<void>{};  // the response to an earlier attempt was lost
   const std::string url = learner->peer_urls.front();
   const BootTime limit = std::min(deadline, loop_.after(2s));
   const EtcdProbe seen = co_await probe(url, limit);
