@@ -1,12 +1,12 @@
 // Detects that no server has the WAL that this replica needs next.
 //
 // Invariant: WAL counts as gone only after PostgreSQL has searched its own disk, the archive and the leader for a
-// while, and the leader of this term reports that the segment was removed. Failed attempts to stream do not restart
-// that wait, and a slow archive does not prolong it indefinitely.
+// while, and the leader of this term reports that the segment was removed.
 #pragma once
 
 #include <string>
 
+#include "ha/replica/wal_stall.h"
 #include "ha/step/step.h"
 
 namespace pgdba::ha {
@@ -31,11 +31,8 @@ class MissingWal {
 
  private:
   struct Search {
-    Lsn from, replayed;
     model::Term term = -1;
-    BootTime since{};
-    bool starved = false;  // PostgreSQL has tried every source
-    int receiver_pid = 0;  // the one that existed when the search began
+    WalStall stall;
     std::string gone;
   };
 

@@ -54,7 +54,7 @@ bool RemoteFollower::resolve_divergence(Step& step, const UpstreamHistory& sourc
 
 // Returns true if the data is being replaced because the source no longer has the next WAL segment.
 bool RemoteFollower::resolve_missing_wal(Step& step, const UpstreamHistory& source) {
-  const bool gone = source.removed && source.next == remote_.local_end().lsn && source.next < source.flush_lsn;
+  const bool gone = source.removed && source.next == stall_.overdue() && source.next < source.flush_lsn;
   if (gone && !source.in_recovery) {
     why_cloning_ = fmt::format("WAL starting at {} is no longer available on {}", format_lsn(source.next), source.from);
   } else if (!step.stopped()) {
@@ -70,17 +70,9 @@ bool RemoteFollower::resolve_missing_wal(Step& step, const UpstreamHistory& sour
   return true;
 }
 
-// The position whose segment the remote primary is asked for, once PostgreSQL has long failed to obtain it.
-Lsn RemoteFollower::overdue_wal(const Step& step) const {
-  if (!step.running() || !step.answers().wal_exhausted) return {};
-  const Duration limit = step.answers().has_archive ? waits::kNextWalFromArchive : waits::kNextWal;
-  const BootTime since = std::max({remote_.local_end_since(), streamed_at_, server_.started_since()});
-  return step.now >= since + limit ? remote_.local_end().lsn : Lsn{};
-}
-
 // The configuration for the current source; nullopt while the data or the timeline records are being changed.
 std::optional<PgConfig> RemoteFollower::choose_config(Step& step) {
-  const bool queried = remote_.query(step, overdue_wal(step));
+  const bool queried = remote_.query(step, step.running() ? stall_.overdue() : Lsn{});
   const UpstreamHistory* source = remote_.source(step);
   if (!queried && source != nullptr && source->in_recovery) source = nullptr;
   PgConfig want = standby_config(step, step.site_superseded() ? PgConfig::Upstream::none : PgConfig::Upstream::remote);
@@ -127,6 +119,8 @@ bool RemoteFollower::replicate(Step& step) {
     return false;
   }
   remote_.note_end_of_wal(step);
+  if (stall_.since() < server_.started_since()) stall_ = {};
+  if (step.running()) stall_.observe(step);
   const std::string routine = step.state();
   const std::optional<PgConfig> want = choose_config(step);
   if (step.site_superseded()) {

@@ -8,6 +8,7 @@
 #include <optional>
 #include <string>
 
+#include "ha/replica/wal_stall.h"
 #include "ha/standby_cluster/remote_wal.h"
 #include "ha/step/step.h"
 
@@ -32,12 +33,14 @@ class RemoteFollower {
   // Returns true if the server runs with the right configuration.
   bool replicate(Step& step);
 
-  void note_copy_begun() { why_cloning_.clear(); }
+  void note_copy_begun() {
+    why_cloning_.clear();
+    stall_ = {};
+  }
 
  private:
   bool resolve_divergence(Step& step, const UpstreamHistory& source, WalRelation relation);
   bool resolve_missing_wal(Step& step, const UpstreamHistory& source);
-  [[nodiscard]] Lsn overdue_wal(const Step& step) const;
   std::optional<model::PgConfig> choose_config(Step& step);
 
   const LocalServer& server_;
@@ -46,6 +49,7 @@ class RemoteFollower {
   RemotePrimary& remote_;
   StandbyTerm& standby_term_;
 
+  WalStall stall_;
   BootTime streamed_at_{};
   std::string why_cloning_;  // while the server is being stopped for that
 };

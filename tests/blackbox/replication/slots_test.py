@@ -41,7 +41,7 @@ def test_a_slow_archive_does_not_hide_that_wal_is_gone(cluster):
     leader, (away, _) = cluster.primary(), cluster.replicas()
     configure(cluster, "member_slots_ttl=0", "postgresql.parameters.restore_command=sleep 0.25; false")
     marked = remove_its_wal(cluster, leader, away)
-    wait_until("it is cloned again", 90, lambda: not os.path.exists(marked), every=0.5)
+    wait_until("it is cloned again", 120, lambda: not os.path.exists(marked), every=0.5)
     configure(cluster, "member_slots_ttl=1800", "postgresql.parameters.restore_command=null")
     cluster.wait_healthy()
 

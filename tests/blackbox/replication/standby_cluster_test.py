@@ -262,6 +262,26 @@ def test_a_wrong_host_destroys_nothing_and_missing_wal_is_replaced(clusters):
     clusters.site.said("b1", "is no longer available")
 
 
+def test_a_delayed_standby_leader_is_cloned_only_when_it_needs_missing_wal(clusters):
+    sql = clusters.site.sql
+    clusters.create("a1", postgresql={"parameters": {"wal_keep_size": "16MB"}})
+    clusters.create("b1", standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", "b1")
+    clusters.configure("b1", standby_cluster={"recovery_min_apply_delay": "1h"})
+    wait_until("the delay is set", 30, lambda: sql("b1", "show recovery_min_apply_delay")[0] == "1h")
+    clusters.write("a1")
+    wait_until("replay waits", 30, lambda: sql("b1", "select count(*) from pg_stat_activity where wait_event = 'RecoveryApplyDelay'")[0] == "1")
+    sql("a1", "select pg_terminate_backend(pid) from pg_stat_replication")
+    for _ in range(5):
+        clusters.write("a1")
+        sql("a1", "select pg_switch_wal()")
+        sql("a1", "checkpoint")
+    stays("the delayed data is kept", 15, lambda: clusters.content("b1") == ["1"], every=0.5)
+    clusters.configure("b1", standby_cluster={"recovery_min_apply_delay": None})
+    clusters.replicates("a1", "b1")
+    assert clusters.copies("b1") == {"clones": 2, "rewinds": 0}
+
+
 def test_restarts_of_agents_and_of_the_whole_cluster_promote_nobody(clusters):
     clusters.create("a1")
     clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))
