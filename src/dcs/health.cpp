@@ -50,7 +50,7 @@ Findings judge(const std::vector<MemberReport>& members) {
   if (std::ranges::any_of(members, &MemberReport::no_space)) {
     out.problems.push_back(
         fmt::format("etcd is full (alarm NOSPACE) and rejects writes: a running primary continues, but failover is not "
-                    "possible. To free space, {}; etcdctl alarm disarm",
+                    "possible, so do not stop it. To free space, {}; etcdctl alarm disarm",
                     make_room(members)));
   } else if (!members.empty()) {
     const auto fullest = std::ranges::max_element(members, {}, percent_used);

@@ -2,8 +2,12 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+
+#include "base/text.h"
 #include "deploy/wait.h"
 #include "net/port.h"
+#include "os/files.h"
 
 namespace pgdba::deploy {
 
@@ -26,6 +30,13 @@ bool pooler_keeps_refusing(net::Loop& loop, const std::string& address, const Wa
   return false;
 }
 
+bool overrides_pooler_address(const NodeFile& node) {
+  return std::ranges::any_of(split(os::read_file(node.in_directory("pooler.local.ini")).value_or(""), '\n'),
+                             [](const std::string& line) {
+                               return trim(line).starts_with("listen_port") || trim(line).starts_with("listen_addr");
+                             });
+}
+
 std::string pooler_down_text(const std::string& server) {
   return fmt::format("the pooler on {} refuses connections to port {}; on that server, run: sudo pgdba start pooler",
                      server, kPoolerPort);
@@ -34,6 +45,11 @@ std::string pooler_down_text(const std::string& server) {
 }  // namespace
 
 void add_pooler_findings(net::Loop& loop, const NodeFile& node, Duration timeout, Sight& status) {
+  if (overrides_pooler_address(node)) {
+    status.warnings.emplace_back(
+        "the poolers were not checked, because pooler.local.ini changes their address or port");
+    return;
+  }
   const Wait wait(loop.after(timeout), 250ms);
   const auto agent_responds = [&](const Server& server) {
     const MemberSight* member = status.find(server.name);

@@ -27,7 +27,8 @@ struct Setup {
   backup::Repository repository;
   bool takes_over = false;  // a stanza that pgdba did not create
   bool new_key = false;
-  bool restarts = false;  // archive_mode is new
+  bool given_key = false;  // from the environment, for a new stanza, so that nothing verifies it
+  bool restarts = false;   // archive_mode is new
 };
 
 Outcome<void> make_keys(const BackupOptions& options, Setup& setup) {
@@ -38,6 +39,7 @@ Outcome<void> make_keys(const BackupOptions& options, Setup& setup) {
                    "another --repo, after pgdba backup disable");
   if (options.encrypt == false) keys.cipher = {};
   setup.new_key = is_new && keys.cipher.empty() && options.encrypt.value_or(setup.repository.plan.in_s3());
+  setup.given_key = is_new && !keys.cipher.empty();
   auto cipher = setup.new_key ? deploy::generate_secret() : keys.cipher;
   auto authority = net::make_authority("backups");
   if (!cipher || !authority) return tl::unexpected(as_failure(cipher ? authority.error() : cipher.error()));
@@ -142,6 +144,8 @@ void report_key(const Progress& progress, const Setup& setup) {
         "The new backups (stanza {}) are encrypted with a new key. The key is shown only once. Store it outside these "
         "hosts: if they are lost, nothing can be restored without it:\n\n  PGDBA_BACKUP_KEY={}\n",
         setup.repository.plan.stanza, key.reveal()));
+  } else if (setup.given_key) {
+    progress.say("The new backups are encrypted with the key from PGDBA_BACKUP_KEY.");
   } else if (!key.empty()) {
     progress.say(
         "The backups are encrypted with the existing key. If you have no copy, save repo1-cipher-pass from "
@@ -150,7 +154,8 @@ void report_key(const Progress& progress, const Setup& setup) {
 }
 
 // The cluster may replace a lost one whose backups have not been restored yet.
-void warn_of_earlier_backups(const Progress& progress, const BackupSite& site, const backup::Repository& repository) {
+void warn_of_earlier_backups(const Progress& progress, const BackupSite& site, const Setup& setup) {
+  const backup::Repository& repository = setup.repository;
   const auto catalog = site.run(site.any_member(), job("catalog", repository)).map(backup::catalog_of);
   if (!catalog) return progress.warn("could not check for earlier backups: " + catalog.error().text);
   if (catalog->earlier.empty()) return;
@@ -158,6 +163,15 @@ void warn_of_earlier_backups(const Progress& progress, const BackupSite& site, c
       fmt::format("{} already has backups of a cluster named {}: {}. Restoring them requires --stanza, and their own "
                   "key if they are encrypted, so keep that key",
                   repository.plan.repo, site.name(), join(catalog->earlier, ", ")));
+  const auto opens = [&](const std::string& stanza) {
+    backup::Repository earlier = repository;
+    earlier.plan.stanza = stanza;
+    return site.run(site.any_member(), job("catalog", earlier)).has_value();
+  };
+  if (setup.given_key && std::ranges::none_of(catalog->earlier, opens))
+    progress.warn(
+        "PGDBA_BACKUP_KEY opens none of the earlier backups. If you meant to reuse their key, it was mistyped. The new "
+        "backups need this exact value, so store it as well");
 }
 
 // A broken repository is a reason to disable backups, so a failure is only a warning.
@@ -171,6 +185,7 @@ void archive_remaining_wal(Progress& progress, const BackupSite& site) {
 std::string repository_options(const wire::BackupPlan& plan) {
   std::string out = "--repo " + plan.repo;
   if (plan.in_s3()) out += " --region " + plan.region;
+  if (plan.instance_role) out += " --credentials instance-role";
   return plan.endpoint.empty() ? out : out + " --endpoint " + plan.endpoint;
 }
 
@@ -180,8 +195,7 @@ Outcome<void> begin_archiving(Progress& progress, const BackupSite& site, const 
   if (auto made = site.run(site.any_member(), job("create", setup.repository)); !made)
     return tl::unexpected(made.error());
   report_key(progress, setup);
-  if (!setup.takes_over && (!site.plan || site.plan->repo != plan.repo))
-    warn_of_earlier_backups(progress, site, setup.repository);
+  if (!setup.takes_over && (!site.plan || site.plan->repo != plan.repo)) warn_of_earlier_backups(progress, site, setup);
   if (auto kept = site.run_on_all(job("settle", setup.repository)); !kept) return kept;
   const wire::JsonValue& before = site.config["postgresql"]["parameters"];
   wire::JsonValue parameters;

@@ -139,7 +139,12 @@ Outcome<Origin> find_origin(Context& context, const deploy::TargetOptions& targe
   auto named = name_repository(context.progress, place, nullptr, known);
   if (!named) return tl::unexpected(named.error());
   out.repository = std::move(*named);
-  return ask_here(context, std::move(out));
+  auto origin = ask_here(context, std::move(out));
+  // Archiving may have been disabled or broken long before the cluster stopped.
+  if (flush && origin && !origin->catalog.spans.empty())
+    context.progress.say(fmt::format("the archive ends at {}; later writes cannot be restored",
+                                     backup::format_here(origin->catalog.spans.back().to)));
+  return origin;
 }
 
 Outcome<backup::RecoveryTarget> read_recovery_target(const Progress& progress, const RestoreOptions& options,

@@ -192,6 +192,9 @@ void add_findings_to_status(Examination& seen) {
   const auto etcd_is_full = [](const std::string& text) { return text.find("(alarm NOSPACE)") != std::string::npos; };
   if (std::ranges::any_of(status.warnings, etcd_is_full) && std::ranges::none_of(status.problems, etcd_is_full))
     status.problems.emplace_back("etcd is full, so failover is not possible; see pgdba doctor");
+  if (std::ranges::any_of(status.problems, [](const std::string& text) { return text.starts_with("etcd is full"); }))
+    std::erase_if(status.problems,
+                  [](const std::string& text) { return text.find("cluster recover") != std::string::npos; });
   // A command can contain "|", which separates the performance data in the output of --check.
   for (const doctor::Finding& finding : found.problems) {
     if (finding.check != "quorum" || !quorum_listed) status.problems.push_back(finding.text + "; see pgdba doctor");

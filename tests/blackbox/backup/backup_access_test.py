@@ -115,7 +115,8 @@ def test_a_replacement_cluster_names_the_backups_of_the_lost_one(make_cluster):
     cluster.purge()
     cluster.up()
 
-    assert f"already has backups of a cluster named {cluster.name}: {lost}" in backups.backup(cluster, *enable).err
+    warned = backups.backup(cluster, *enable, environment=cluster.environment(PGDBA_BACKUP_KEY=KEY[:-1])).err
+    assert f"already has backups of a cluster named {cluster.name}: {lost}" in warned and "opens none of the earlier backups" in warned
     assert "encrypted with the existing key" in backups.backup(cluster, *enable).err
     restore = ("restore", "--name", cluster.name, *place, "--to", "latest", "--in-place", "--confirm", cluster.name)
     assert f"(select with --stanza): {lost}" in cluster.run(*restore, "--dry-run").err

@@ -154,6 +154,7 @@ def test_schedule_retention_and_a_repository_that_outlives_its_cluster(make_clus
     cluster.purge()
     with Restored(cluster, "--repo", repository(cluster), "--to", "latest") as restored:
         assert restored.sql(WORDS)[0] == "first"
+        assert "the archive ends at" in restored.result.err
         assert restored.sql("table just_before_disable")[0] == "1"
         refused = cluster.run("backup", "enable", "--repo", repository(cluster), "--stanza", old["stanza"], "--name", restored.name, "--yes", code=3)
         assert "must not archive there" in refused.err

@@ -87,6 +87,7 @@ def test_doctor_does_not_advise_recovery_while_etcd_is_full(make_cluster):
     wait_until("there is no leader", 60, lambda: "no leader" in cluster.status(code=None)["problems"], every=1)
     advice = cluster.run("doctor", "--name", cluster.name, code=None).out
     assert "etcdctl alarm disarm" in advice and "cluster recover" not in advice
+    assert "cluster recover" not in cluster.run("status", "--check", "--name", cluster.name, code=2).out
 
 
 def test_status_names_an_etcd_that_ends_renewed_leases(cluster):
