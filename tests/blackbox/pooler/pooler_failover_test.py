@@ -336,10 +336,22 @@ def psycopg2_termination_message(cluster):
     return str(raised.value).splitlines()[0]
 
 
+def after_lock_loss(output):
+    """From some attempt on, the other session gets the lock. The former holder sees its own termination only at its next statement."""
+    granted = {"f": "t", "false": "true", "False": "True"}
+    refusal = re.compile(r"\b(f|[fF]alse)\b")
+    return [output[:first.start()] + refusal.sub(lambda found: granted[found[0]], output[first.start():]) for first in refusal.finditer(output)]
+
+
 def as_good_with_a_move(message, name, wanted, got):
     """What is tied to the old primary may end, in words that say so, and not before."""
     ended = next((number for number, line in enumerate(got) if re.search(message, line)), None)
-    return drivers.as_good(name, wanted, got) or (TIED.search(name) is not None and ended is not None and got[:ended] == wanted[:ended])
+    if drivers.as_good(name, wanted, got):
+        return True
+    if TIED.search(name) is None or ended is None:
+        return False
+    expected = "\n".join(wanted[:ended])
+    return "\n".join(got[:ended]) in [expected, *(after_lock_loss(expected) if "lock" in name.lower() else ())]
 
 
 def run_driver(cluster, driver, meanwhile, good, **settings):
