@@ -536,12 +536,13 @@ def test_names_of_databases_that_are_made_up_are_not_kept(pooler, postgres):
     for number in range(50):
         name("stranger", f"by_a_stranger_{number}")
     assert "auto-database: by_a_stranger" not in pooler.logged()
-    for number in range(1300):
-        name("app", f"made_up_{number}")
-    pooler.wait_logged("too many unused auto-databases", seconds=20)
-    with pooler.connect(dbname="pgbouncer") as console:
-        kept = wait_until("a thousand of them", 20, lambda: (
-            shown := [row[0] for row in console.execute("show databases").fetchall()]) and len(shown) <= 1002 and shown)
+    with pooler.connect():  # an idle server would not keep the entry in use, because the burst can evict it
+        for number in range(1300):
+            name("app", f"made_up_{number}")
+        pooler.wait_logged("too many unused auto-databases", seconds=20)
+        with pooler.connect(dbname="pgbouncer") as console:
+            kept = wait_until("a thousand of them", 20, lambda: (
+                shown := [row[0] for row in console.execute("show databases").fetchall()]) and len(shown) <= 1002 and shown)
     assert "postgres" in kept and "made_up_1299" in kept and "made_up_0" not in kept
     assert pooler.value() == 1
 
