@@ -77,7 +77,7 @@ TEST(EtcdJson, transaction_answers) {
 }
 
 TEST(EtcdJson, free_pages_count_toward_the_quota) {
-  EXPECT_EQ(parse_status(R"({"header":{"revision":"7"},"version":"3.4.23","dbSize":"900","dbSizeInUse":"100"})").value().db_size, 900);
+  EXPECT_EQ(parse_status(R"({"header":{"cluster_id":"1","member_id":"2","raft_term":"3","revision":"7"},"version":"3.4.23","dbSize":"900","dbSizeInUse":"100"})").value().db_size, 900);
 }
 
 TEST(EtcdJson, leases) {
