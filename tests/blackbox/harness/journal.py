@@ -25,7 +25,7 @@ class Endpoints:
     ports: tuple
     user: str = "postgres"
     database: str = "postgres"
-    passfile: str = "/dev/null"
+    passfile: str = "/nonexistent"
     host: str = "127.0.0.1"
 
     def conninfo(self, ports=None, read_write=False, name="journal"):

@@ -1,6 +1,7 @@
 """Several clusters on one Site. The first letter of a member's name is the scope of its cluster."""
 import json
 import os
+import urllib.error
 import urllib.request
 
 from .client import Unreachable, ask
@@ -35,8 +36,11 @@ class Clusters:
 
     def send(self, name, method, path, body):
         request = urllib.request.Request(self.url(name, path), json.dumps(body).encode(), method=method)
-        with urllib.request.urlopen(request, timeout=60) as response:
-            assert response.status == 200
+        try:
+            with urllib.request.urlopen(request, timeout=60) as response:
+                assert response.status == 200
+        except urllib.error.HTTPError as error:
+            raise AssertionError(f"{method} /{path} on {name}: {error.code} {error.read().decode()}") from None
 
     def configure(self, name, **settings):
         self.send(name, "PATCH", "config", settings)
