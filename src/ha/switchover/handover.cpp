@@ -30,12 +30,17 @@ void accept_offer(Step& step, const Eligibility& eligibility, Acquisition& acqui
   const model::Switchover& offer = step.keys().switchover->value;
   step.say("taking over from {} at {}", offer.from, format_lsn(offer.shutdown_lsn.value_or(Lsn{})));
   step.observe(10ms);
-  if (!step.dcs_ready() || !step.is_standby() || !step.self.tags.may_lead() || step.pg().novote) return;
+  if (!step.dcs_ready() || !step.is_standby() || !step.self.tags.may_lead()) return;
   if (offer.handover ? eligibility.promotion_barred(step) : watchdog_failed(step))
     return;  // the operator can retry pre_promote at once
   if ((!offer.shutdown_lsn || step.answers().flush_lsn < *offer.shutdown_lsn) && step.rules.h1_handover_covers_end)
     return;
   if (!term_of(step, step.answers().timeline)) return;
+  if (step.pg().novote) {  // the leader has stopped, so it can no longer confirm this data by listing the member
+    if (!offer.handover && step.answers().timeline == step.leader_timeline() && step.local_ready())
+      step.emit(ClearNovote{}, "all WAL of the stopped leader is flushed here");
+    return;
+  }
   Txn txn = leader_and_sync_unchanged(step);
   if (step.rules.h2_cancel_before_restart || step.rules.s1_abort_by_cas)
     txn.compares.push_back(unchanged(KeyKind::switchover, step.keys().switchover));

@@ -3,6 +3,9 @@
 //
 // Invariant (H1): the candidate takes the lock only once it has flushed the shutdown record.
 //
+// Invariant (W9): data with the novote marker is confirmed by a planned offer only if it contains the shutdown record
+// on the leader's timeline.
+//
 // Invariant (H4): after a WAL-related PANIC, the local end of WAL is offered to no member.
 #pragma once
 

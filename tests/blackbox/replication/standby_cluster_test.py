@@ -48,6 +48,14 @@ def test_two_clusters_fail_over_and_swap_roles(clusters):
     assert clusters.copies("a2") == clusters.copies("b1") == {"clones": 1, "rewinds": 0}
 
 
+@pytest.mark.parametrize("mode", ["quorum", False])
+def test_a_switchover_to_a_member_that_has_just_been_cloned(clusters, mode):
+    clusters.create("a1", "a2", synchronous_mode=mode)
+    clusters.send("a1", "POST", "switchover", {"leader": "a1", "candidate": "a2"})
+    clusters.wait_role("primary", "a2")
+    clusters.replicates("a2", "a1")
+
+
 def test_a_standby_cluster_that_is_ahead_of_a_new_primary_is_rewound(clusters):
     clusters.create("a1", "a2", maximum_lag_on_failover=2 ** 30)
     clusters.create("b1", "b2", standby_cluster=clusters.source("a1", "a2"))

@@ -236,6 +236,32 @@ TEST(Switchover, offers_no_position_after_a_panic) {
   )");
 }
 
+// Member a stops and offers the lock before it has confirmed the new data directory of b.
+bool unconfirmed_copy_takes_lock(uint64_t missing_bytes, uint32_t missing_timelines) {
+  Rig b("b");
+  b.on("offers the lock", [&](Rig& rig, const std::string& leader) {
+    rig.view.pg.novote = rig.view.pg.fresh_copy = true;
+    rig.etcd.term->value.timeline += missing_timelines;
+    model::Switchover offer;
+    offer.state = model::Switchover::State::stopped;
+    offer.from = leader;
+    offer.to = rig.self;
+    offer.term = rig.etcd.term->value.term;
+    offer.shutdown_lsn = Lsn{rig.end.bytes + missing_bytes};
+    rig.put(rig.etcd.switchover, offer);
+  });
+  b.run("a: offers the lock");
+  const bool leads = b.etcd.leader->value == "b";
+  EXPECT_EQ(b.view.pg.novote, !leads);
+  return leads;
+}
+
+TEST(Switchover, confirms_a_new_copy_that_has_the_shutdown_record) {
+  EXPECT_TRUE(unconfirmed_copy_takes_lock(0, 0));
+  EXPECT_FALSE(unconfirmed_copy_takes_lock(1, 0));
+  EXPECT_FALSE(unconfirmed_copy_takes_lock(0, 1));
+}
+
 // A restart of the primary is a switchover from this member to itself: clients of a pooler wait, and see no error.
 TEST(Switchover, to_itself_is_a_restart) {
   Rig a("a");
