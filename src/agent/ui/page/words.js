@@ -63,7 +63,7 @@ const words = {
     do_restart: '重启 {member} 的 PostgreSQL？', cost_restart: '它的连接会断开。若它是主库，重启完成之前无法写入。',
     do_reinit: '删除 {member} 的数据并重新克隆？', cost_reinit: '它的全部数据会被删除，再从其他成员复制，耗时取决于数据量。在此期间集群少一份副本。',
     do_pause: '暂停集群？', cost_pause: '将不再自动启动或停止 PostgreSQL。若主库故障，恢复自动管理之前无法写入。',
-    do_resume: '恢复自动管理？', cost_resume: '将重新启用自动故障转移。', under_way: '{order}：正在执行……', refused: '未执行（{code}）：{text}',
+    do_resume: '恢复自动管理？', cost_resume: '将重新启用自动故障切换。', under_way: '{order}：正在执行……', refused: '未执行（{code}）：{text}',
     done: '完成。{text}', unreachable: '该成员没有响应；是否已执行，请看页面上的状态。',
     why_failover: '{from} 失联', why_switchover: '计划内切换', why_handover: '{from} 已停止',
     took: '客户端等待写入约 {seconds} 秒', never: '新主库始终未接受连接', before_film: '发生在该成员开始观察之前，或其停机期间',
