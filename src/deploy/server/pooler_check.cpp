@@ -30,11 +30,18 @@ bool pooler_keeps_refusing(net::Loop& loop, const std::string& address, const Wa
   return false;
 }
 
+bool changes_pooler_address(const std::string& line) {
+  const std::vector<std::string> parts = split(line, '=');
+  if (parts.size() != 2) return false;
+  const auto name = trim(parts.front());
+  const auto value = trim(parts.back());
+  return (name == "listen_port" && parse_int(value) != kPoolerPort) ||
+         (name == "listen_addr" && value != "*" && value != "0.0.0.0");
+}
+
 bool overrides_pooler_address(const NodeFile& node) {
   return std::ranges::any_of(split(os::read_file(node.in_directory("pooler.local.ini")).value_or(""), '\n'),
-                             [](const std::string& line) {
-                               return trim(line).starts_with("listen_port") || trim(line).starts_with("listen_addr");
-                             });
+                             changes_pooler_address);
 }
 
 std::string pooler_down_text(const std::string& server) {

@@ -42,10 +42,12 @@ class ServerServices : public ServiceControl {
 
   Outcome<std::string> act(Verb verb, const std::string& name) override {
     const bool start = verb == Verb::start;
-    if (start && !is_down(name)) return name + " is already running";
+    const int64_t earlier_pid = start ? main_pid(name).value_or(0) : 0;  // it may be about to exit
     const std::string logs = fmt::format("sudo pgdba logs{} {}", deployment_.target().flag(), name);
     const Wait wait(os::boot_now() + timeout_ + (start ? kStableRun : Duration()), 50ms);
-    if (auto done = request(verb, name); !done) return tl::unexpected(as_failure(done.error(), logs));
+    if (earlier_pid == 0) {
+      if (auto done = request(verb, name); !done) return tl::unexpected(as_failure(done.error(), logs));
+    }
     int64_t last_pid = 0;
     BootTime changed_at;
     for (int exits = 0;;) {
@@ -58,7 +60,7 @@ class ServerServices : public ServiceControl {
       }
       if (start && exits >= kMaxEarlyExits) return give_up(Exit::failed, name + " exits soon after each start", logs);
       if (start && *pid != 0 && os::boot_now() >= changed_at + kStableRun)
-        return fmt::format("started {} (process {})", name, *pid);
+        return *pid == earlier_pid ? name + " is already running" : fmt::format("started {} (process {})", name, *pid);
       if (!start && *pid == 0) return "stopped " + name;
       if (!wait.more()) return give_up(Exit::timed_out, fmt::format("{} has not {} yet", name, past(verb)), logs);
     }

@@ -62,15 +62,16 @@ def test_a_pooler_that_cannot_start_is_reported(cluster, host):
     server, ini = getattr(cluster, host), f"{CONFIG_DIR}/pooler.local.ini"
     finding = f"the pooler on {server.name} refuses connections"
     server.pgdba("stop", "pooler")
-    server.command("sed", "-i", "1i pool_mode = misspelled", ini)
+    server.command("sed", "-i", "1i pool_mode = misspelled\\nlisten_port = 6432", ini)
     try:
-        started = server.pgdba("start", "pooler", "--timeout", 5, code=None)
-        assert started.code != 0 and "pgdba logs" in started.err, started
+        for _ in range(2):  # the second command can find a process that is about to exit
+            started = server.pgdba("start", "pooler", "--timeout", 5, code=None)
+            assert started.code != 0 and "pgdba logs" in started.err, started
         assert finding in server.pgdba("status", "--check", code=1).out
         assert finding in server.pgdba("doctor", code=None).out
         assert (finding in cluster.primary.pgdba("status").out) == (host == "replica"), "a pooler host listens only on loopback"
     finally:
-        server.command("sed", "-i", "1d", ini)
+        server.command("sed", "-i", "1,2d", ini)
         restart_pooler(server)
     wait_until("status is OK", 60, lambda: server.pgdba("status", "--check").out, every=0.5)
 
