@@ -1,6 +1,7 @@
 #include "ha/primary/primary_health.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "ha/step/postgres.h"
 #include "ha/waits.h"
@@ -50,7 +51,9 @@ void PrimaryHealth::watch(Step& step, bool runs_pre_promote) {
     outage_ = {};
     return;
   }
-  if (outage_.first == BootTime{}) outage_ = {step.now, step.now, {}};
+  const bool replay_advances = step.under_way<Promote>() && step.is_standby() &&
+                               std::exchange(replayed_, step.answers().replay_lsn) < step.answers().replay_lsn;
+  if (outage_.first == BootTime{} || replay_advances) outage_ = {step.now, step.now, {}};
   // Recovery and reading the WAL can take long, so the time counts again after them, unless they failed at once.
   if (attempts_to_serve(step) && outage_.attempt_since == BootTime{}) outage_.attempt_since = step.now;
   if (!attempts_to_serve(step) && outage_.attempt_since != BootTime{}) {

@@ -3,6 +3,8 @@
 //
 // Invariant: a primary that accepts clients is not given up because it refuses the agent. Roles and databases are
 // replicated, so every other member would refuse its agent too. The deadline and the guardian still apply (H5).
+//
+// Invariant: a promotion is not given up while replay advances. A restart would repeat that replay.
 #pragma once
 
 #include "ha/step/step.h"
@@ -42,6 +44,7 @@ class PrimaryHealth {
 
   UnflushedWal wal_;
   Outage outage_;
+  Lsn replayed_;
   BootTime hung_since_{};
 };
 

@@ -87,6 +87,8 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
     if (auto free = co_await unblock_freeze(config.freeze_nonce, std::min(deadline, loop_.after(300ms))); !free)
       co_return tl::unexpected(free.error());
   }
+  // Commits wait for this standby, which connects to the new primary only after it has replayed its WAL.
+  if (config.awaits_timeline) (void)co_await unblock_replay({}, std::min(deadline, loop_.after(300ms)));
   co_return out;
 }
 
@@ -139,36 +141,9 @@ Task<Result<void>> Server::unblock_freeze(std::string nonce, BootTime deadline) 
       co_await loop_.sleep_for(2ms);
       continue;
     }
-    std::string paused =
-        pg_has(install_.major(), PgFeature::replay_pause_state) ? "pg_get_wal_replay_pause_state() <> 'not paused'" : "pg_is_wal_replay_paused()";
-    // pg_wal_replay_resume() is called only in recovery: promoted meanwhile, there is nothing to unblock.
-    auto state = co_await query(
-        fmt::format("SELECT CASE WHEN pg_is_in_recovery() THEN CASE WHEN {} THEN pg_wal_replay_resume()::text END ELSE "
-                    "'primary' END, "
-                    "(SELECT wait_event_type IN ('Lock', 'BufferPin') OR wait_event = 'BufferCleanup' "
-                    "OR wait_event LIKE 'RecoveryConflict%' "
-                    "FROM pg_stat_activity WHERE backend_type = 'startup')",
-                    paused),
-        {}, deadline);
-    if (!state) {
-      if (state.error().code == Errc::timeout) co_return Result<void>{};
-      co_return tl::unexpected(state.error());
-    }
-    if (state->text(0, 0).value_or("") == "primary") co_return Result<void>{};
-    if (state->text(0, 1).value_or("") == "t") {
-      // A running query gets the error that max_standby_streaming_delay = 0 would have given it; whoever does not heed
-      // it, or merely holds a snapshot, is disconnected.
-      std::string end =
-          round == 0 ? "CASE WHEN state = 'active' THEN pg_cancel_backend(pid) ELSE pg_terminate_backend(pid) END"
-                     : "pg_terminate_backend(pid)";
-      auto ended = co_await query(
-          fmt::format("SELECT count({}) FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> "
-                      "pg_backend_pid() "
-                      "AND state <> 'idle' AND NOT (application_name LIKE 'pgdba%' AND usename = current_user)",
-                      end),
-          {}, deadline);
-      if (!ended && ended.error().code != Errc::timeout) co_return tl::unexpected(ended.error());
-    }
+    auto in_recovery = co_await unblock_replay({.ends_pause = true, .cancels_queries = round == 0}, deadline);
+    if (!in_recovery && in_recovery.error().code != Errc::timeout) co_return tl::unexpected(in_recovery.error());
+    if (!in_recovery.value_or(false)) co_return Result<void>{};
     co_await loop_.sleep_for(5ms);
   }
   co_return Result<void>{};

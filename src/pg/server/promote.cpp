@@ -27,7 +27,8 @@ const std::string kReadyQuestion =
     "'^[0-9A-F]{8}[.]history$') AS newest, "
     "pg_size_bytes(current_setting('wal_segment_size')) AS segment, current_setting('archive_mode') = 'on' AS "
     "archives, "
-    "(greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0')::bigint AS received";
+    "(greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0')::bigint AS received, "
+    "pg_last_wal_replay_lsn() AS replayed";
 
 // The columns are evaluated in order. The snapshot supplies the epoch; age() reads the next ID when it is called.
 constexpr const char* kReplayProgressQuery =
@@ -44,6 +45,8 @@ constexpr const char* kTerminateBlockedSessions =
     "AND EXISTS (SELECT FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup' AND "
     "wait_event = 'ProcSignalBarrier')";
 constexpr int kPollsPerBarrierCheck = 64;
+constexpr int kPollsPerConflictCheck = 32;
+constexpr Duration kConfigurationLoads = 2s;  // counted from the last progress of replay
 
 // Counts the sessions whose commits might not wait, and terminates them if $1 is true.
 std::string sessions_question(bool had_no_sync_names) {
@@ -54,6 +57,13 @@ std::string sessions_question(bool had_no_sync_names) {
       "current_user) "
       "AND NOT EXISTS (SELECT FROM pg_stat_get_activity(NULL) WHERE backend_type = 'checkpointer' AND {})",
       had_no_sync_names ? "wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')" : "wait_event_type <> 'LWLock'");
+}
+
+// Returns whether `known` has changed.
+bool advance(Lsn& known, std::optional<Lsn> current) {
+  if (!current || *current <= known) return false;
+  known = *current;
+  return true;
 }
 
 }  // namespace
@@ -92,14 +102,18 @@ Task<void> Server::read_replay_progress(uint32_t timeline, BootTime deadline) {
   if (replayed && next_xid) promotion_ = ReplayProgress{timeline, *replayed, static_cast<uint64_t>(*next_xid)};
 }
 
-// The question is a small one: it competes with the promotion for the processor.
+// The question is a small one: it competes with the promotion for the processor. The time limit counts from the last
+// progress of replay.
 Task<Result<void>> Server::leave_recovery(uint32_t timeline, BootTime deadline) {
   co_await read_replay_progress(timeline, deadline);
   auto asked = co_await query("SELECT pg_promote(false)", {}, deadline);
   if (!asked) co_return tl::unexpected(std::move(asked.error()).context("while promoting"));
   open_probe_session();
   const BootTime began = loop_.now();
+  const Duration timeout = deadline - began;
+  Lsn replayed;
   for (int poll = 1; loop_.now() < deadline; ++poll) {
+    if (poll % kPollsPerConflictCheck == 0) (void)co_await unblock_replay({}, deadline);
     if (poll % kPollsPerProgress == 0) co_await read_replay_progress(timeline, deadline);
     if (poll % kPollsPerBarrierCheck == 0 && pg_has(install_.major(), PgFeature::promotion_waits_for_backends)) {
       std::vector<std::optional<std::string>> parameters;
@@ -109,20 +123,22 @@ Task<Result<void>> Server::leave_recovery(uint32_t timeline, BootTime deadline) 
         log::warning("postgres", "terminated {} session(s) that blocked the promotion", count);
     }
     co_await loop_.sleep_for(2ms);
-    auto state = co_await query("SELECT pg_is_in_recovery()", {}, deadline);
+    auto state = co_await query("SELECT pg_is_in_recovery(), pg_last_wal_replay_lsn() AS replayed", {}, deadline);
     if (!state) co_return tl::unexpected(std::move(state.error()).context("while promoting"));
     if (state->text(0, 0).value_or("") == "f") co_return Result<void>{};
+    if (advance(replayed, state->lsn(0, "replayed"))) deadline = loop_.after(timeout);
   }
   co_return fail(Errc::timeout, "PostgreSQL is still in recovery");
 }
 
 Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, BootTime deadline) {
-  const BootTime limit = std::min(deadline, loop_.after(2s));
+  BootTime limit = std::min(deadline, loop_.after(kConfigurationLoads));
+  Lsn replayed;
   std::vector<std::optional<std::string>> wanted;
   wanted.emplace_back(format_ha_config(loaded));
   wanted.emplace_back(std::to_string(loaded.term));
   wanted.emplace_back(format_sync_names(loaded.sync_names));
-  for (;;) {
+  for (int poll = 1;; ++poll) {
     auto state = co_await query(kReadyQuestion, wanted, deadline);
     if (!state) co_return tl::unexpected(std::move(state.error()).context("while promoting"));
     if (state->text(0, 0).value_or("") == "f") co_return Result<void>{};
@@ -144,6 +160,9 @@ Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, Bo
       if (auto cleared = co_await on_files(written); !cleared) co_return cleared;
       co_return co_await leave_recovery(timeline, deadline);
     }
+    // The WAL receiver of an unreachable primary is stopped only when replay reaches the end of the WAL.
+    if (poll % kPollsPerConflictCheck == 0) (void)co_await unblock_replay({.ends_pause = true}, deadline);
+    if (advance(replayed, state->lsn(0, "replayed"))) limit = std::min(deadline, loop_.after(kConfigurationLoads));
     if (loop_.now() >= limit)
       co_return fail(Errc::timeout, "not promoted: PostgreSQL has not loaded its configuration as a primary");
     co_await loop_.sleep_for(2ms);
