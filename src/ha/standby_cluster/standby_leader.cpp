@@ -1,6 +1,5 @@
 #include "ha/standby_cluster/standby_leader.h"
 
-#include <algorithm>
 #include <string>
 
 #include "ha/election/failover_request.h"
@@ -13,6 +12,7 @@
 #include "ha/standby_cluster/remote_primary.h"
 #include "ha/standby_cluster/standby_term.h"
 #include "ha/step/timelines.h"
+#include "ha/waits.h"
 
 namespace pgdba::ha {
 
@@ -50,14 +50,31 @@ void StandbyLeader::lead(Step& step) {
   cluster_keys_.maintain(step, false);
 }
 
+bool StandbyLeader::has_caught_up(Step& step, const std::string& name) const {
+  step.probe(name, 100ms);
+  const Peer* peer = step.peer(name);
+  return peer != nullptr && peer->reported_lsn &&
+         lag_bytes(catch_up_.target, *peer->reported_lsn) <= step.config().maximum_lag_on_failover;
+}
+
 void StandbyLeader::switch_over(Step& step) {
-  const std::string& wanted = step.keys().failover->value.candidate;
-  const bool possible = std::ranges::any_of(step.keys().members, [&](const auto& m) {
-    return (wanted.empty() || m.first == wanted) && step.may_take_over(m.first, m.second.value) &&
-           m.second.value.state == PgState::running;
-  });
-  if (possible) return standby_term_.resign(step, "switchover requested");
-  refuse_failover_request(step, wanted, "no running candidate can become the standby leader");
+  const auto& request = *step.keys().failover;
+  const std::string& wanted = request.value.candidate;
+  const bool checks_lag = step.running() && !request.value.leader.empty();  // a manual failover accepts any lag
+  if (checks_lag && catch_up_.request != request.mod)
+    catch_up_ = {request.mod, step.answers().flush_lsn, step.now + waits::kCandidateCatchesUp};
+  std::string lagging;
+  for (const auto& [name, member] : step.keys().members) {
+    if (!wanted.empty() && name != wanted) continue;
+    if (!step.may_take_over(name, member.value) || member.value.state != PgState::running) continue;
+    if (!checks_lag || has_caught_up(step, name)) return standby_term_.resign(step, "switchover requested");
+    lagging = name;
+  }
+  if (lagging.empty())
+    return refuse_failover_request(step, wanted, "no running candidate can become the standby leader");
+  step.say("switchover requested: waiting for {} to catch up", lagging);
+  if (!step.waits_until(catch_up_.deadline))
+    refuse_failover_request(step, wanted, lagging + " is behind the standby leader: try again when it has caught up");
 }
 
 }  // namespace pgdba::ha

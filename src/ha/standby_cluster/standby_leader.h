@@ -2,7 +2,12 @@
 //
 // Invariant: it keeps the lock only while it has data, or is copying it from the remote primary. It refuses a
 // reinitialization that would discard unsaved WAL (C4).
+//
+// Invariant: a running standby leader resigns for a switchover only when a candidate is within maximum_lag_on_failover
+// of its position at the request. The remote primary may have removed the WAL that the candidate lacks.
 #pragma once
+
+#include <string>
 
 #include "ha/step/step.h"
 
@@ -36,7 +41,14 @@ class StandbyLeader {
   void lead(Step& step);
 
  private:
+  struct CatchUp {
+    model::Revision request = 0;
+    Lsn target;
+    BootTime deadline{};
+  };
+
   void switch_over(Step& step);
+  bool has_caught_up(Step& step, const std::string& name) const;
 
   LocalServer& server_;
   Requests& requests_;
@@ -47,6 +59,8 @@ class StandbyLeader {
   StandbyTerm& standby_term_;
   RemoteFollower& follower_;
   ClusterPromotion& promotion_;
+
+  CatchUp catch_up_;
 };
 
 }  // namespace pgdba::ha
