@@ -156,6 +156,13 @@ bool read_time_word(std::string_view text, TimeFields& out) {
   return out.hour && std::exchange(out.zone, std::string(text)).empty();
 }
 
+// Debian 13 installs these names only with tzdata-legacy.
+std::string canonical_zone(const std::string& name) {
+  if (name == "WET") return "Europe/Lisbon";
+  if (name == "CET") return "Europe/Brussels";
+  return name == "EET" ? "Europe/Athens" : name;
+}
+
 // The C library treats an unknown name as UTC.
 bool is_zone_name(std::string_view text) {
   const bool plain = std::ranges::all_of(
@@ -227,8 +234,8 @@ Result<WallTime> resolve_time(const TimeFields& fields, WallTime now) {
     return wall_clock_time(fields, now, *offset).map([&](WallTime time) { return time - *offset; });
   // An abbreviation such as CST has several meanings. It is accepted if it is the local zone's.
   auto local = in_current_zone(fields, now, fields.zone);
-  if (local || local.error().code != Errc::not_found || !is_zone_name(fields.zone)) return local;
-  const ZoneScope scope(fields.zone);
+  if (local || local.error().code != Errc::not_found || !is_zone_name(canonical_zone(fields.zone))) return local;
+  const ZoneScope scope(canonical_zone(fields.zone));
   const bool abbreviation = fields.zone.size() == 3 && fields.zone.ends_with('T');  // CET in July is ambiguous
   return in_current_zone(fields, now, abbreviation ? fields.zone : "");
 }

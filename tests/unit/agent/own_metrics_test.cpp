@@ -76,7 +76,7 @@ TEST_F(Metrics, disks_and_backup) {
 }
 
 TEST(Surroundings, are_read_from_the_disk) {
-  const Surroundings found = look_around(pg::Layout::beside("/tmp"));
+  const Surroundings found = look_around(pg::Layout::beside("/usr"));  // its file system is never empty
   ASSERT_FALSE(found.disks.empty());
   EXPECT_EQ(found.disks.front().place, "data");
   EXPECT_GT(found.disks.front().size, found.disks.front().free);
