@@ -180,18 +180,29 @@ Task<void> AccessMonitor::ask_candidate(std::string name, std::string api_url) {
   if (login && !*login) obstacles_.try_emplace(name, "its PostgreSQL refuses its agent; see pgdba cluster status");
 }
 
-// A member that does not answer in time is judged by the previous test.
+// A recovery conflict on a system catalog blocks logins, and also the agent that would have to end the conflict.
+Task<void> AccessMonitor::retest_candidate_login(std::string name, std::string conn_url) {
+  if (co_await logins_.login_times_out(std::move(conn_url)))
+    obstacles_.try_emplace(name,
+                           "logins to its PostgreSQL time out; a session there may hold a lock on a system catalog");
+}
+
 Task<void> AccessMonitor::check_before_switchover() {
   const BootTime asked = loop_.now();
   const BootTime deadline = loop_.after(2 * kSwitchoverCheckTimeout);
   logins_due_ = true;
   wake_.notify();
   while (logins_tested_at_ < asked && loop_.now() < deadline) co_await checked_.wait_until(deadline);
+  const bool logins_were_slow = loop_.now() >= asked + kSwitchoverCheckTimeout;
   obstacles_.clear();
   if (node_.cluster() == nullptr) co_return;
   std::vector<Task<void>> questions;
   for (const auto& [name, member] : node_.cluster()->members) {
-    if (name == local_.settings().name || member.value.replication_state != "streaming") continue;
+    if (name == local_.settings().name) continue;
+    // An agent whose own queries are blocked reports no replication state, and its login was not tested.
+    const bool unobserved = member.value.state == model::PgState::running && member.value.replication_state.empty();
+    if (logins_were_slow || unobserved) questions.push_back(retest_candidate_login(name, member.value.conn_url));
+    if (member.value.replication_state != "streaming") continue;
     // Roles are replicated, so the candidate would refuse its agent as well.
     std::string why = logins_.agent_refusal();
     if (why.empty()) why = logins_.replication_refusal(name);

@@ -35,6 +35,7 @@ class AccessMonitor {
 
  private:
   Task<void> check(bool with_logins);
+  Task<void> retest_candidate_login(std::string name, std::string conn_url);
   Task<bool> inspect_catalogs();
   Task<void> repair(const pg::AccessFacts& facts);
   Task<void> check_before_switchover();

@@ -78,6 +78,12 @@ Task<Result<void>> LoginChecks::log_in(Role role, std::string conn_url) {
   co_return Result<void>{};
 }
 
+Task<bool> LoginChecks::login_times_out(std::string conn_url) {
+  const BootTime deadline = loop_.after(kRemoteLoginTimeout);
+  const auto login = co_await log_in(role_for(RolePurpose::replication), std::move(conn_url));
+  co_return !login && loop_.now() >= deadline;
+}
+
 // Without the agent's session settings, which would hide a setting that breaks every client's login.
 Task<Result<void>> LoginChecks::log_in_locally() {
   net::PgTarget target = local_.server().local_target("pgdba_check");

@@ -28,6 +28,7 @@ class LoginChecks {
   void forget_passwords() { passwords_.clear(); }
   // Logs in to the local server, from a replica to the leader, and from the leader to each member that may succeed it.
   Task<void> test_logins();
+  Task<bool> login_times_out(std::string conn_url);
 
   [[nodiscard]] bool has_failure() const { return !failures_.empty(); }
   [[nodiscard]] std::vector<std::string> problems() const;
