@@ -108,6 +108,8 @@ pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) {
   } else if (const auto& before = local_.server().inputs().standby_cluster.recovery; before.contains("restore_command")) {
     inputs.standby_cluster.recovery["restore_command"] = before.at("restore_command");  // a promotion first replays the archive
   }
+  // It overrides the member's own delay, and applies only to a standby leader, which is now being promoted.
+  if (!in_force_.standby_cluster) inputs.standby_cluster.recovery["recovery_min_apply_delay"] = "0";
   if (relays_feedback_) inputs.parameters["hot_standby_feedback"] = "on";
   wire::enforce_archive_settings(json_, local_.install().version, inputs.parameters);
   for (auto& role : inputs.roles) wire::enforce_archive_settings(json_, local_.install().version, role.second.parameters);

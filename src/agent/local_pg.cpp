@@ -471,6 +471,9 @@ Task<Result<bool>> LocalPg::perform(ha::Body body) {
   if (const auto* a = std::get_if<ha::Rewind>(&body)) {
     co_return as_bool(co_await pg::rewind(server_, a->conn_url, &progress_, loop_.after(kJob)));
   }
+  if (std::holds_alternative<ha::EndRecoveryConflict>(body)) {
+    co_return co_await server_.unblock_replay({}, loop_.after(kQuick));
+  }
   if (std::holds_alternative<ha::WriteWal>(body)) {
     co_return as_bool(co_await pg::write_wal(server_, loop_.after(kQuick)));
   }

@@ -101,6 +101,7 @@ struct DiscardTimelines { std::vector<uint32_t> unused; };
 struct MarkNovote {};   // durable: this data directory is about to be replaced or rewound (W9)
 struct ClearNovote {};
 struct ProbeSync {};     // commits a probe and waits until its backend shows wait event SyncRep (Y3); -> succeeded
+struct EndRecoveryConflict {};  // terminates the sessions that may block replay
 struct WriteWal {};      // a little WAL, flushed, so that standbys have something to confirm (Y2), or a disk shows that it hangs
 struct EndWalsender { int pid; std::string why; };
 // Physical slots, and drops of any (ha/slots/slots.h): in this order.
@@ -144,7 +145,7 @@ using Body = std::variant<GrantLease, KeepAlive, ProveLock, Txn, ReadCluster, Wr
                           ApplyConfig, StartPg, StopPg, Promote, Checkpoint, MeasureWal, InitDb, CreateUsers, EnsurePoolerAuth,
                           Clone, Rewind, RecordTimeline, SkipTimelines, MarkNovote, ClearNovote, ProbeSync, WriteWal, EndWalsender, SyncSlots, CopySlots,
                           SetDeadline, CancelJob, Answer, Exit, ProbePeer, FetchHistory, TendLogicalSlots, KeepRecord, AttendPg, FinishRecovery,
-                          SendHeartbeat, RequestConsent, PingLeader, ProbeLink, FindStarts, DiscardTimelines>;
+                          SendHeartbeat, RequestConsent, PingLeader, ProbeLink, FindStarts, DiscardTimelines, EndRecoveryConflict>;
 
 struct Action {
   ActionId id = 0;

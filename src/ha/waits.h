@@ -46,11 +46,14 @@ inline constexpr Duration kPoolersHold = 500ms;         // they say so within mi
 inline constexpr Duration kPoolersTerminate = 3s;       // after the drain timeout, to interrupt transactions on request
 inline constexpr Duration kSwitchoverBeginsAgain = 5s;  // after its first drain; each one stalls all clients
 inline constexpr Duration kCandidateTakesLock = 3s;     // then the old primary starts again
-inline constexpr Duration kRequestedCandidate = 5s;     // without a leader; then the request is refused
-inline constexpr Duration kOrderedStop = 60s;           // a fast stop that a person has asked for
-inline constexpr Duration kHoldAfterStop = 2s;          // poolers hold for so long beyond the drain and the stop
-inline constexpr Duration kArchiveCommand = 1s;         // then a former primary that writes wait for stops archiving
-inline constexpr Duration kScheduleOverdue = 15s;       // and the lease time; then a scheduled switchover is dropped
+inline constexpr Duration kPreferredCandidate = 1s;     // to receive the flushed WAL; then the next best is chosen
+inline constexpr Duration kOtherStandbysConfirm = 500ms;  // a new term; then recovery conflicts are ended
+inline constexpr Duration kAbandonedArchiveShown = 10min;
+inline constexpr Duration kRequestedCandidate = 5s;      // without a leader; then the request is refused
+inline constexpr Duration kOrderedStop = 60s;            // a fast stop that a person has asked for
+inline constexpr Duration kHoldAfterStop = 2s;           // poolers hold for so long beyond the drain and the stop
+inline constexpr Duration kArchiveCommand = 1s;          // then a former primary that writes wait for stops archiving
+inline constexpr Duration kScheduleOverdue = 15s;        // and the lease time; then a scheduled switchover is dropped
 inline constexpr Duration kSwitchoverBeforePause = 60s;  // it is carried out to its end for so long
 
 // ---- an agent that is told to end -----------------------------------------------------------------------------------

@@ -68,6 +68,9 @@ struct ReplicationRow {
 // PgConfig::upstream_member of a standby leader. A remote standby stands in for an absent primary, and has no slot for us.
 inline constexpr const char* kRemotePrimary = "the remote primary";
 inline constexpr const char* kRemoteStandby = "a remote standby";
+// A warning of the leader, which the command that requested the promotion repeats.
+inline constexpr const char* kPromotedWithoutArchive =
+    "restore_command was too slow to confirm the end of the archive before the promotion; commits may be missing";
 
 // What this node's PostgreSQL is meant to be configured as, beside the parameters that come from the dynamic
 // configuration. ApplyConfig writes all of it; `loaded` in LocalPg tells what the running server has taken.
@@ -106,6 +109,8 @@ struct PgAnswers {
   uint32_t streaming_timeline = 0;
   int receiver_pid = 0;           // of the walreceiver; 0: there is none
   bool replay_paused = false;
+  bool replay_in_conflict = false;  // replay waits for a session on this standby
+  bool replay_delayed = false;      // replay waits for recovery_min_apply_delay
   // Standby: PostgreSQL has paused the replay, because the primary has more of one of the settings of which no standby may have less.
   // It cannot be resumed or promoted as it is; a restart takes the greater values.
   bool outgrown = false;
@@ -117,6 +122,7 @@ struct PgAnswers {
   std::vector<Slot> slots;
   // Standby: nothing more to read was found here, in the archive or at the upstream, since it came to `flush_lsn`.
   bool starved = false;
+  bool recovery_active = false;   // the startup process is not in the interval between two attempts to find WAL
   Lsn redo_lsn;                   // the server keeps WAL from here on for itself; 0: not known
   bool has_archive = false;       // a restore_command is in force
   bool archive_needs_restart = false;  // PostgreSQL 13: the configured restore_command is not the one in force

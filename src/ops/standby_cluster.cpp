@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "conf/patroni_keys.h"
+#include "model/local.h"
 #include "ops/upgrade/upgrade.h"
 #include "wire/config_json.h"
 
@@ -95,6 +96,12 @@ Outcome<RoleChange> check_role_change(ClusterAction& action, const std::string& 
   return RoleChange::none;
 }
 
+void warn_of_abandoned_archive(const ClusterAction& action, const Sight& status) {
+  for (const std::string& warning : status.warnings) {
+    if (warning.ends_with(model::kPromotedWithoutArchive)) action.progress().warn(warning);
+  }
+}
+
 Outcome<void> await_role_change(ClusterAction& action, RoleChange change) {
   if (change == RoleChange::none) return {};
   const bool demotion = change == RoleChange::demotion;
@@ -108,6 +115,7 @@ Outcome<void> await_role_change(ClusterAction& action, RoleChange change) {
                                demotion ? "demotion" : "promotion"),
                    action.status_command());
   }
+  warn_of_abandoned_archive(action, *after);
   action.context.progress.phase(
       fmt::format("{} is the {}", after->leader.value_or(""), demotion ? "standby leader" : "primary"));
   return {};

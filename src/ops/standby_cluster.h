@@ -20,5 +20,7 @@ enum class RoleChange { none, demotion, promotion };
 Outcome<RoleChange> check_role_change(ClusterAction& action, const std::string& before, const std::string& after,
                                       bool force);
 Outcome<void> await_role_change(ClusterAction& action, RoleChange change);
+// Repeats the leader's warning after a promotion.
+void warn_of_abandoned_archive(const ClusterAction& action, const Sight& status);
 
 }  // namespace pgdba::ops

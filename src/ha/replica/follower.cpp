@@ -40,6 +40,7 @@ void Follower::replicate(Step& step) {
     return step.observe(50ms);
   if (step.stopped() && step.processes_remain()) return;
   const PgConfig want = streaming_config(step);
+  if (conflict_delays_writes(step)) return void(step.emit(EndRecoveryConflict{}, "writes wait for this member"));
   if (follows_archive(step) && !step.rules.g9_archive_checked) return follow_archive(step);
   if (follows_archive(step) || on_replaced_timeline(step) || !keep_streaming(step, want)) join_leader(step, want);
 }
@@ -62,6 +63,14 @@ void Follower::stop_stranded_copy(Step& step) const {
 static bool leader_admits_clients(const Step& step) {
   const model::Member& leader = *step.member(step.leader_name());
   return leader.ready_term >= step.current_term() || !leader.runs_pgdba();
+}
+
+// A standby connects to a new primary only after it has replayed its WAL.
+bool Follower::conflict_delays_writes(Step& step) const {
+  if (!step.running() || !step.answers().replay_in_conflict || !step.pg().on_disk.awaits_timeline) return false;
+  if (!step.sync_wanted() || step.led_by_standby() || leader_admits_clients(step)) return false;
+  return model::may_be_synchronous(step.self.tags) && step.pg().on_disk.upstream_member == step.leader_name() &&
+         !step.waits_until(etcd_.term_seen_at(step) + waits::kOtherStandbysConfirm);
 }
 
 PgConfig Follower::streaming_config(const Step& step) const {

@@ -46,6 +46,7 @@ class Follower {
  private:
   void stop_stranded_copy(Step& step) const;
   [[nodiscard]] model::PgConfig streaming_config(const Step& step) const;
+  bool conflict_delays_writes(Step& step) const;
   bool keep_streaming(Step& step, const model::PgConfig& want);
   bool waits_for_leader(Step& step) const;
   void join_leader(Step& step, const model::PgConfig& want);

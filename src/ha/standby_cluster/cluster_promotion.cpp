@@ -19,11 +19,17 @@ using model::SyncState;
 
 // Stops streaming and replays what is left on disk and in the archive. Returns true when nothing is left.
 bool ClusterPromotion::finish_replay(Step& step) {
-  const bool stalled = step.now >= std::max(current_.wanted_at, current_.replayed_at) + waits::kNextWalFromArchive;
-  if (step.running() && std::exchange(current_.replayed, step.answers().replay_lsn) != step.answers().replay_lsn)
+  if (step.running() && (std::exchange(current_.replayed, step.answers().replay_lsn) != step.answers().replay_lsn ||
+                         step.answers().replay_in_conflict || step.answers().replay_delayed))
     current_.replayed_at = step.now;
-  if (stalled && step.running() && step.answers().has_archive && !step.answers().starved &&
-      !current_.archive_abandoned) {
+  const bool stalled = step.now >= std::max(current_.wanted_at, current_.replayed_at) + waits::kNextWalFromArchive;
+  // `starved` stays set while a slow restore_command fetches the next file, so a later failed attempt must be seen.
+  if (step.running() && step.answers().starved && !step.answers().recovery_active)
+    current_.archive_exhausted_at = step.pg().measured_at;
+  const bool archive_pending =
+      step.running() && step.answers().has_archive &&
+      (!step.answers().starved || current_.archive_exhausted_at < current_.wanted_at + waits::kRetry);
+  if (stalled && archive_pending && !current_.archive_abandoned) {
     current_.archive_abandoned = true;
     stop_now(step, "restore_command makes no progress; promoting without the archive");
     return false;
@@ -35,8 +41,11 @@ bool ClusterPromotion::finish_replay(Step& step) {
     stop_fast(step, "WAL replay is paused");
     return false;
   }
-  const bool archive_polled = !answers.has_archive || step.now >= current_.wanted_at + waits::kRetry;
-  return answers.wal_exhausted && answers.starved && answers.streaming_from.empty() && archive_polled;
+  if (answers.replay_in_conflict) {
+    step.emit(EndRecoveryConflict{}, "the cluster is being promoted");
+    return false;
+  }
+  return answers.wal_exhausted && answers.starved && answers.streaming_from.empty() && !archive_pending;
 }
 
 // The members that can replace this leader if it fails during the promotion; nullopt while more may catch up.
@@ -78,7 +87,12 @@ void ClusterPromotion::proceed(Step& step) {
   }
   if (step.pg().novote) return void(step.emit(ClearNovote{}, "the cluster is promoted with this data"));
   const std::optional<SyncState> sync = step.sync_wanted() ? first_sync(step) : std::nullopt;
+  warns_until_ = current_.archive_abandoned ? step.now + waits::kAbandonedArchiveShown : BootTime{};
   if (sync || !step.sync_wanted()) standby_term_.end(step, sync);
+}
+
+void ClusterPromotion::warn_of_abandoned_archive(Step& step) const {
+  if (step.now < warns_until_) step.warn(model::kPromotedWithoutArchive);
 }
 
 }  // namespace pgdba::ha

@@ -3,6 +3,8 @@
 // Invariant (C5): a planned promotion waits for all WAL of the other site.
 //
 // Invariant (C7): the first `sync` lists only members that have flushed all of the leader's WAL.
+//
+// Invariant: the archive is abandoned only with a warning, and not because of a recovery conflict or an apply delay.
 #pragma once
 
 #include <optional>
@@ -21,6 +23,8 @@ class ClusterPromotion {
       : server_(server), streams_(streams), standby_term_(standby_term) {}
 
   void proceed(Step& step);
+  // Called in each step of a primary.
+  void warn_of_abandoned_archive(Step& step) const;
 
   void begin_tenure() { current_ = {}; }
   void cancel() { current_.wanted_at = {}; }
@@ -30,6 +34,7 @@ class ClusterPromotion {
     BootTime wanted_at{};
     Lsn replayed;
     BootTime replayed_at{};
+    BootTime archive_exhausted_at{};
     bool archive_abandoned = false;
   };
 
@@ -41,6 +46,7 @@ class ClusterPromotion {
   StandbyTerm& standby_term_;
 
   PerTenure current_;
+  BootTime warns_until_{};
 };
 
 }  // namespace pgdba::ha

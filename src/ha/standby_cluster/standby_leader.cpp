@@ -60,7 +60,9 @@ bool StandbyLeader::has_caught_up(Step& step, const std::string& name) const {
 void StandbyLeader::switch_over(Step& step) {
   const auto& request = *step.keys().failover;
   const std::string& wanted = request.value.candidate;
-  const bool checks_lag = step.running() && !request.value.leader.empty();  // a manual failover accepts any lag
+  const auto& source = step.config().standby_cluster;
+  const bool has_archive = source && source->recovery.contains("restore_command");
+  const bool checks_lag = step.running() && !has_archive && !request.value.leader.empty();
   if (checks_lag && catch_up_.request != request.mod)
     catch_up_ = {request.mod, step.answers().flush_lsn, step.now + waits::kCandidateCatchesUp};
   std::string lagging;

@@ -5,6 +5,7 @@
 //
 // Invariant: a running standby leader resigns for a switchover only when a candidate is within maximum_lag_on_failover
 // of its position at the request. The remote primary may have removed the WAL that the candidate lacks.
+// A manual failover and a cluster with a WAL archive accept any lag.
 #pragma once
 
 #include <string>

@@ -58,7 +58,8 @@ CandidateChoice::Result CandidateChoice::choose(Step& step, const std::string& w
       const uint64_t lag = lag_bytes(step.answers().insert_lsn, row->flush);
       const std::tuple rank(-member.tags.failover_priority, !member.runs_pgdba(),
                             lag_bytes(step.answers().insert_lsn, row->replay), lag);
-      if (lag > step.config().maximum_lag_on_failover && row->flush < to_reach_) {
+      const bool stalled = row->flush < flushed_ && step.now >= since_ + waits::kPreferredCandidate;
+      if (stalled || (lag > step.config().maximum_lag_on_failover && row->flush < to_reach_)) {
         may_catch_up_ = true;
         why = lag_refusal(lag, step.now - since_);
       } else if (result.name.empty() || rank < best) {

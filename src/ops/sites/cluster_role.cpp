@@ -72,6 +72,7 @@ Outcome<ClusterRoleChange> change_standby_section(ClusterAction& action, const C
     return give_up(Exit::timed_out, fmt::format("the change is stored, but no {} accepts clients yet", name),
                    action.status_command());
   }
+  warn_of_abandoned_archive(action, *after);
   progress.phase(fmt::format("{} is the {}", *after->leader, name));
   if (!promote && after->leader_sight()->state != "streaming")
     progress.say("It is not streaming at the moment. To check again: " + action.status_command());

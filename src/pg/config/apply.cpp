@@ -87,8 +87,6 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
     if (auto free = co_await unblock_freeze(config.freeze_nonce, std::min(deadline, loop_.after(300ms))); !free)
       co_return tl::unexpected(free.error());
   }
-  // Commits wait for this standby, which connects to the new primary only after it has replayed its WAL.
-  if (config.awaits_timeline) (void)co_await unblock_replay({}, std::min(deadline, loop_.after(300ms)));
   co_return out;
 }
 

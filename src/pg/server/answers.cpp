@@ -201,6 +201,9 @@ std::optional<RawAnswers> read_answers(const net::Rows& rows, BootTime asked_at,
   out.sender_host = text_of(rows, "sender_host");
   out.sender_port = static_cast<uint16_t>(rows.integer(0, "sender_port").value_or(0));
   out.startup_wait = text_of(rows, "startup_wait");
+  answers.replay_delayed = out.startup_wait == "RecoveryApplyDelay";
+  answers.replay_in_conflict = out.startup_wait == "relation" || out.startup_wait == "BufferPin" ||
+                               out.startup_wait == "BufferCleanup" || out.startup_wait.starts_with("RecoveryConflict");
   answers.replication = parse_replication(text_of(rows, "replication"));
   answers.slots = parse_slots(text_of(rows, "slots"));
   answers.weak_commit_settings = static_cast<int>(rows.integer(0, "weak").value_or(0));

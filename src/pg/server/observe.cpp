@@ -329,7 +329,8 @@ Task<void> Observer::Impl::conclude_standby(RawAnswers& raw, const std::optional
 
   const bool restored = answers.has_archive && !raw.receiver_streams && answers.replay_lsn > raw.receive_lsn;  // perhaps on a later timeline
   answers.wal_exhausted = learned.exhausted;
-  answers.starved = learned.drained && *learned.drained == at && raw.startup_wait != "RecoveryApplyDelay";
+  answers.recovery_active = !waits;
+  answers.starved = learned.drained && *learned.drained == at && !answers.replay_delayed;
   if (learned.drained && *learned.drained == at) {
     // What was received beyond this is no whole record.
     answers.flush_lsn = answers.replay_lsn;

@@ -161,6 +161,14 @@ class Server {
   Task<Result<void>> make_sure_stopped(BootTime deadline, NextUse next = NextUse::read);
   std::function<void()> on_set_aside;  // the Archiver has something to do
 
+  struct ReplayUnblocking {
+    bool ends_pause = false;
+    bool cancels_queries = false;  // otherwise their sessions are terminated
+  };
+  // PostgreSQL does not show which session conflicts with replay, so all that are not idle are interrupted. Returns
+  // whether the server is in recovery.
+  Task<Result<bool>> unblock_replay(ReplayUnblocking how, BootTime deadline);
+
  private:
   static constexpr std::string_view kWrongRules =
       "SELECT string_agg('line ' || line_number || ': ' || error, '; ') FROM pg_hba_file_rules "
@@ -176,13 +184,6 @@ class Server {
   Task<StartSettings> settings_to_start_with(Result<ControlData> control, bool as_primary);
   Task<Result<void>> confirm_reload(std::string generation, BootTime deadline);
   Task<Error> why_not_loaded();
-  struct ReplayUnblocking {
-    bool ends_pause = false;
-    bool cancels_queries = false;  // otherwise their sessions are terminated
-  };
-  // PostgreSQL does not show which session conflicts with replay, so all that are not idle are interrupted. Returns
-  // whether the server is in recovery.
-  Task<Result<bool>> unblock_replay(ReplayUnblocking how, BootTime deadline);
   Task<Result<void>> unblock_freeze(std::string nonce, BootTime deadline);
   Task<Result<void>> wait_for_guardian(BootTime deadline);
   Task<Result<void>> wait_for_sockets(int64_t log_start, BootTime deadline);

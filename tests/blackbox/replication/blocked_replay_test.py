@@ -51,6 +51,28 @@ def test_readers_do_not_block_the_successor_or_its_only_standby(clusters):
         clusters.replicates(clusters.first_with_role("primary", "a2", "a3"), "a2", "a3")
 
 
+def test_a_conflict_is_kept_on_a_member_that_is_never_synchronous(clusters):
+    clusters.create("a1", "a2", synchronous_mode="quorum", postgresql=UNLIMITED_CONFLICTS)
+    clusters.site.agent("a3", scope="a", top={"tags": {"nosync": True, "nofailover": True}})
+    with recovery_conflict(clusters, "a3"):
+        switch_over(clusters, "a1", candidate="a2")
+        clusters.wait_role("primary", "a2")
+        clusters.replicates("a2", "a1")
+        assert clusters.site.sql("a3", f"select wait_event_type {STARTUP}") == ("Lock",)
+
+
+def test_a_switchover_to_a_member_with_a_locked_catalog_is_refused(clusters):
+    clusters.create("a1", "a2", postgresql=UNLIMITED_CONFLICTS)
+    with psycopg.connect(clusters.site.conninfo("a2")) as reader:
+        reader.execute("select count(*) from pg_authid")
+        waiting = "select from pg_locks where not granted"
+        reader.execute(waiting)
+        clusters.site.sql("a1", "vacuum full pg_authid")
+        wait_until("replay waits", 30, lambda: reader.execute(waiting).rowcount)
+        with pytest.raises(AssertionError, match=": 412 "):
+            switch_over(clusters, "a1", candidate="a2")
+
+
 def test_a_reader_does_not_block_an_asynchronous_failover(clusters):
     clusters.create("a1", "a2", postgresql=UNLIMITED_CONFLICTS)
     started = clusters.site.sql("a2", "select pg_postmaster_start_time()")

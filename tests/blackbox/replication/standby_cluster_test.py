@@ -1,14 +1,18 @@
 """Standby clusters (docs/standby-cluster.md). Members a1, a2 … form one cluster, and b1, b2 … another."""
+import contextlib
 import json
 import os
 import shutil
 import signal
+import subprocess
 
+import psycopg
 import pytest
 
 from harness import ports
 from harness.agents import BIN
 from harness.client import Session
+from harness.cluster import PROGRAM
 from harness.servers import http
 from harness.waiting import stays, wait_until
 
@@ -250,6 +254,50 @@ def test_a_cluster_replays_its_archive_to_the_end_before_it_is_promoted(clusters
     clusters.wait_role("primary", "b1")
     assert clusters.content("b1") == ["1", "2", "3", "4"]
     clusters.replicates("b1", "b2")
+
+
+@pytest.mark.parametrize("obstacle", ["apply delay", "reader"])
+def test_blocked_replay_is_not_mistaken_for_a_stalled_archive(clusters, obstacle):
+    write_and_archive, site = create_with_archive(clusters), clusters.site
+    delay = {"recovery_min_apply_delay": "1h"} if obstacle == "apply delay" else {}
+    clusters.configure("b1", postgresql={"recovery_conf": delay, "parameters": {"max_standby_archive_delay": -1}})
+    wait_until("the settings are loaded", 30, lambda: site.sql("b1", "show max_standby_archive_delay")[0] == "-1")
+    with contextlib.closing(psycopg.connect(site.conninfo("b1"))) as reader:
+        if obstacle == "reader":
+            reader.execute("table t")
+            site.sql("a1", "alter table t add m int")
+        for number in range(3):  # more WAL than recovery reads ahead
+            site.sql("a1", f"create table filler{number} as select generate_series(1, 30000)")
+            write_and_archive()
+        wait = "select wait_event from pg_stat_activity where backend_type = 'startup'"
+        wait_until("replay is blocked", 30, lambda: site.sql("b1", wait)[0] in ("relation", "RecoveryApplyDelay"))
+        assert "commits may be missing" not in promote(clusters, "b1")
+    assert clusters.content("b1") == ["1", "2", "3", "4"]
+
+
+def test_a_promotion_waits_for_a_slow_download(clusters):
+    write_and_archive = create_with_archive(clusters)
+    (copy,) = clusters.site.sql("b1", "show restore_command")
+    clusters.configure("b1", standby_cluster={"restore_command": f"{copy} && sleep 5"})
+    wait_until("the command is loaded", 30, lambda: "sleep" in clusters.site.sql("b1", "show restore_command")[0])
+    for _ in range(3):
+        write_and_archive()
+    assert "commits may be missing" not in promote(clusters, "b1")
+    assert clusters.content("b1") == ["1", "2", "3", "4"]
+
+
+def test_a_promotion_warns_when_it_abandons_the_archive(clusters):
+    create_with_archive(clusters)
+    clusters.configure("b1", standby_cluster={"restore_command": "touch ../stalled; sleep 100; false"})
+    wait_until("the command runs", 30, lambda: os.path.exists(f"{clusters.site.data('b1')}/../stalled"))
+    assert "commits may be missing" in promote(clusters, "b1")
+
+
+def promote(clusters, leader):
+    """Returns the messages of the command."""
+    done = subprocess.run([PROGRAM, "cluster", "promote", "--yes", "--patroni-url", clusters.url(leader, "")], capture_output=True, text=True, timeout=200)
+    assert done.returncode == 0, done
+    return done.stderr
 
 
 def test_a_wrong_host_destroys_nothing_and_missing_wal_is_replaced(clusters):
