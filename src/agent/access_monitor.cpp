@@ -182,7 +182,8 @@ Task<void> AccessMonitor::ask_candidate(std::string name, std::string api_url) {
 
 // A recovery conflict on a system catalog blocks logins, and also the agent that would have to end the conflict.
 Task<void> AccessMonitor::retest_candidate_login(std::string name, std::string conn_url) {
-  if (co_await logins_.login_times_out(std::move(conn_url)))
+  const bool timed_out = co_await logins_.login_times_out(std::move(conn_url));
+  if (timed_out)
     obstacles_.try_emplace(name,
                            "logins to its PostgreSQL time out; a session there may hold a lock on a system catalog");
 }
