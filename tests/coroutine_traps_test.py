@@ -3,6 +3,8 @@ with braces. It compiles, and frees memory that is not the program's own. See sr
 
 Looks at every statement with a co_await below src/ and tests/ and refuses `Type{…}` and `[capture]` in it. Empty
 braces of a class with a constructor are harmless, but cannot be told apart here: write `Type()`.
+
+A coroutine without local variables also crashes if it uses co_await as a condition, so none may begin with one.
 """
 import pathlib
 import re
@@ -12,6 +14,7 @@ COMMENT = re.compile(r"//[^\n]*|\"(?:\\.|[^\"\\\n])*\"")
 STATEMENT = re.compile(r"co_await\b([^;{}]*(?:\{[^;{}]*\}[^;{}]*)*)[;{]")
 TYPE_WITH_BRACES = re.compile(r"\b(?:\w+::)*[A-Z]\w*(?:<[^;{}]*>)?\s*\{")
 LAMBDA = re.compile(r"(?<![\w\])>])\[(?:=|&|this|\w)[^\]]*\]\s*(?:\(|\{|mutable)")
+LEADING_CONDITION = re.compile(r"^\S[^;{}]*\) \{\s*(?:if|while|switch) \([!(]*co_await\b", re.M)
 
 
 def problems(root):
@@ -20,6 +23,9 @@ def problems(root):
         for path in sorted((root / top).rglob("*.cpp")) + sorted((root / top).rglob("*.h")):
             files += 1
             text = COMMENT.sub(lambda m: " " * len(m[0]), path.read_text())
+            for match in LEADING_CONDITION.finditer(text):
+                line = text.count("\n", 0, match.end()) + 1
+                yield f"{path.relative_to(root)}:{line}: co_await as the first condition: store its result first"
             for match in STATEMENT.finditer(text):
                 for trap, what in ((TYPE_WITH_BRACES, "an aggregate with braces"), (LAMBDA, "a capturing lambda")):
                     found = trap.search(match[0])
