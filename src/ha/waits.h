@@ -46,7 +46,6 @@ inline constexpr Duration kPoolersHold = 500ms;         // they say so within mi
 inline constexpr Duration kPoolersTerminate = 3s;       // after the drain timeout, to interrupt transactions on request
 inline constexpr Duration kSwitchoverBeginsAgain = 5s;  // after its first drain; each one stalls all clients
 inline constexpr Duration kCandidateTakesLock = 3s;     // then the old primary starts again
-inline constexpr Duration kPreferredCandidate = 1s;     // to receive the flushed WAL; then the next best is chosen
 inline constexpr Duration kOtherStandbysConfirm = 500ms;  // a new term; then recovery conflicts are ended
 inline constexpr Duration kAbandonedArchiveShown = 10min;
 inline constexpr Duration kRequestedCandidate = 5s;      // without a leader; then the request is refused

@@ -23,24 +23,16 @@ static std::string why_unfit(Step& step, const std::string& name, bool requested
   return {};
 }
 
-static std::string lag_refusal(uint64_t lag, Duration waited) {
-  return fmt::format(
-      "is {} bytes behind and has not caught up in {} s: try again when it has caught up, or under a lower write load",
-      lag, std::chrono::round<std::chrono::seconds>(waited).count());
-}
-
 CandidateChoice::Result CandidateChoice::choose(Step& step, const std::string& wanted, bool checks_obstacles) {
   if (!wanted.empty() && !step.keys().members.contains(wanted)) return {"", "candidate does not exist"};
   if (since_ == BootTime{}) {
     to_reach_ = step.answers().insert_lsn;
-    flushed_ = step.answers().flush_lsn;
     since_ = step.now;
   }
   may_catch_up_ = false;
   Result result;
   // The higher failover_priority first, then pgdba before Patroni, then the smaller lag of replay and of flushing.
   std::tuple<int, bool, uint64_t, uint64_t> best;
-  Lsn best_flushed;
   const auto& rows = step.answers().replication;
   for (const auto& [name, key] : step.keys().members) {
     if (name == step.self.name || (!wanted.empty() && name != wanted)) continue;
@@ -58,21 +50,18 @@ CandidateChoice::Result CandidateChoice::choose(Step& step, const std::string& w
       const uint64_t lag = lag_bytes(step.answers().insert_lsn, row->flush);
       const std::tuple rank(-member.tags.failover_priority, !member.runs_pgdba(),
                             lag_bytes(step.answers().insert_lsn, row->replay), lag);
-      const bool stalled = row->flush < flushed_ && step.now >= since_ + waits::kPreferredCandidate;
-      if (stalled || (lag > step.config().maximum_lag_on_failover && row->flush < to_reach_)) {
+      if (lag > step.config().maximum_lag_on_failover && row->flush < to_reach_) {
         may_catch_up_ = true;
-        why = lag_refusal(lag, step.now - since_);
+        why = fmt::format(
+            "is {} bytes behind and has not caught up in {} s: try again when it has caught up, or under a lower write "
+            "load",
+            lag, std::chrono::round<std::chrono::seconds>(step.now - since_).count());
       } else if (result.name.empty() || rank < best) {
         result.name = name;
         best = rank;
-        best_flushed = row->flush;
       }
     }
     if (!why.empty()) result.refusal = fmt::format("{} {}", name, why);
-  }
-  if (!result.name.empty() && best_flushed < flushed_) {
-    may_catch_up_ = true;
-    return {"", result.name + " " + lag_refusal(lag_bytes(step.answers().insert_lsn, best_flushed), step.now - since_)};
   }
   if (result.name.empty() && result.refusal.empty()) result.refusal = "cluster does not have members except leader";
   return result;

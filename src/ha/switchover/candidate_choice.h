@@ -1,8 +1,7 @@
 // Chooses the member that takes over in a planned switchover.
 //
 // Invariant: the candidate streams from this primary. Its lag is within maximum_lag_on_failover, or it has reached the
-// position at which the search began, so that it catches up when writes stop. In either case it has all WAL that
-// was flushed then, so that the primary is not stopped for a stalled stream.
+// position at which the search began, so that it catches up when writes stop.
 #pragma once
 
 #include <string>
@@ -29,7 +28,6 @@ class CandidateChoice {
 
  private:
   Lsn to_reach_;
-  Lsn flushed_;       // when the search began
   BootTime since_{};  // 0 between searches
   bool may_catch_up_ = false;
 };

@@ -90,15 +90,6 @@ def test_a_switchover_prefers_the_replica_that_has_replayed_more(clusters):
         assert clusters.first_with_role("primary", "a2", "a3") == "a3"
 
 
-def test_a_switchover_to_a_stalled_replica_is_refused(clusters):
-    clusters.create("a1", "a2")
-    with suspended(*clusters.site.sql("a2", "select pid from pg_stat_wal_receiver")):
-        clusters.write("a1")
-        with pytest.raises(AssertionError, match=": 412 "):
-            switch_over(clusters, "a1", candidate="a2")
-    switch_over(clusters, "a1", candidate="a2")
-
-
 def test_a_standby_leader_refuses_a_switchover_to_a_lagging_member(clusters):
     clusters.create("a1")
     clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))

@@ -57,15 +57,6 @@ TEST(CandidateChoicePart, TheCandidateMustStream) {
   EXPECT_EQ(choice.choose(it.step(), "", false).name, "c");
 }
 
-TEST(CandidateChoicePart, AStalledPreferredCandidateIsPassedOver) {
-  Scene it("a");
-  CandidateChoice choice;
-  it.keys.members.at("b").value.tags.failover_priority = 5;
-  --it.pg.answers->replication.front().flush.bytes;
-  EXPECT_EQ(choice.choose(it.step(), "", false).name, "");
-  EXPECT_EQ(choice.choose(it.step(1s), "", false).name, "c");
-}
-
 TEST(CandidateChoicePart, ALaggingCandidateMustReachThePositionAtWhichTheSearchBegan) {
   Scene it("a");
   CandidateChoice choice;
