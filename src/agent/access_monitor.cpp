@@ -3,9 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
+#include "ha/waits.h"
 #include "net/log.h"
+#include "pg/sql/stalled_standbys.h"
 
 namespace pgdba::agent {
 
@@ -34,6 +37,7 @@ AccessMonitor::AccessMonitor(net::Loop& loop, rest::Node& node, LocalPg& local, 
       wake_(loop),
       checked_(loop) {
   local_.check_before_hand_over = [this] { return check_before_switchover(); };
+  local_.check_after_checkpoint = [this] { return check_candidate_streams(); };
 }
 
 bool AccessMonitor::load_passwords() {
@@ -211,6 +215,24 @@ Task<void> AccessMonitor::check_before_switchover() {
     questions.push_back(ask_candidate(name, member.value.api_url));
   }
   co_await loop_.all(std::move(questions));
+}
+
+// The checkpoint has written WAL, so a stalled stream shows even on an idle primary.
+Task<void> AccessMonitor::check_candidate_streams() {
+  const model::ClusterView* cluster = node_.cluster();
+  if (cluster == nullptr || !cluster->failover || cluster->failover->value.leader.empty()) co_return;
+  const std::string wanted = cluster->failover->value.candidate;
+  std::set<std::string> names;
+  for (const auto& [name, member] : cluster->members) {
+    if (wanted.empty() ? member.value.tags.may_lead() : name == wanted) names.insert(name);
+  }
+  const auto stalled = co_await pg::find_stalled_standbys(local_.server(), names, ha::waits::kCandidateCatchesUp);
+  if (!stalled) {  // the handover itself still waits for the candidate's WAL
+    log::warning(kAccessLog, "could not check replication before the switchover: {}", stalled.error().text);
+    co_return;
+  }
+  for (const std::string& name : *stalled)
+    obstacles_.try_emplace(name, "it is not receiving WAL; check its disk and the network");
 }
 
 std::vector<std::string> AccessMonitor::problems() const {

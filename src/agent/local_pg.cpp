@@ -237,7 +237,9 @@ Task<Result<void>> LocalPg::checkpoint(bool before_hand_over) {
   if (before_hand_over && check_before_hand_over) co_await check_before_hand_over();
   if (before_hand_over) (void)co_await pg::begin_segment(server_, loop_.after(kReading));  // without it the hand-over is only slower
   else co_await loop_.sleep_for(kFirstCommits);
-  co_return co_await server_.checkpoint(loop_.after(kSlow));
+  auto done = co_await server_.checkpoint(loop_.after(kSlow));
+  if (before_hand_over && check_after_checkpoint) co_await check_after_checkpoint();
+  co_return done;
 }
 
 Task<Result<ha::UpstreamHistory>> LocalPg::fetch_history(std::string from, std::string conn_url, Lsn next, BootTime deadline) {
@@ -472,7 +474,7 @@ Task<Result<bool>> LocalPg::perform(ha::Body body) {
     co_return as_bool(co_await pg::rewind(server_, a->conn_url, &progress_, loop_.after(kJob)));
   }
   if (std::holds_alternative<ha::EndRecoveryConflict>(body)) {
-    co_return co_await server_.unblock_replay({}, loop_.after(kQuick));
+    co_return co_await server_.unblock_replay(pg::Server::ReplayUnblocking(), loop_.after(kQuick));
   }
   if (std::holds_alternative<ha::WriteWal>(body)) {
     co_return as_bool(co_await pg::write_wal(server_, loop_.after(kQuick)));

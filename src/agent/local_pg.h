@@ -57,8 +57,8 @@ class LocalPg {
 
   std::function<pg::ClonePlan(const ha::Clone&)> clone_plan;
 
-  // Runs before the checkpoint that precedes a handover.
-  std::function<Task<void>()> check_before_hand_over;
+  // They run before and after the checkpoint that precedes a handover.
+  std::function<Task<void>()> check_before_hand_over, check_after_checkpoint;
   std::function<Task<void>()> before_fast_stop;
 
   Task<void> watch();  // readings; until cancelled

@@ -139,7 +139,8 @@ Task<Result<void>> Server::unblock_freeze(std::string nonce, BootTime deadline) 
       co_await loop_.sleep_for(2ms);
       continue;
     }
-    auto in_recovery = co_await unblock_replay({.ends_pause = true, .cancels_queries = round == 0}, deadline);
+    const ReplayUnblocking how{.ends_pause = true, .cancels_queries = round == 0};
+    auto in_recovery = co_await unblock_replay(how, deadline);
     if (!in_recovery && in_recovery.error().code != Errc::timeout) co_return tl::unexpected(in_recovery.error());
     if (!in_recovery.value_or(false)) co_return Result<void>{};
     co_await loop_.sleep_for(5ms);

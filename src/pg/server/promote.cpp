@@ -113,7 +113,7 @@ Task<Result<void>> Server::leave_recovery(uint32_t timeline, BootTime deadline) 
   const Duration timeout = deadline - began;
   Lsn replayed;
   for (int poll = 1; loop_.now() < deadline; ++poll) {
-    if (poll % kPollsPerConflictCheck == 0) (void)co_await unblock_replay({}, deadline);
+    if (poll % kPollsPerConflictCheck == 0) (void)co_await unblock_replay(ReplayUnblocking(), deadline);
     if (poll % kPollsPerProgress == 0) co_await read_replay_progress(timeline, deadline);
     if (poll % kPollsPerBarrierCheck == 0 && pg_has(install_.major(), PgFeature::promotion_waits_for_backends)) {
       std::vector<std::optional<std::string>> parameters;
@@ -161,7 +161,8 @@ Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, Bo
       co_return co_await leave_recovery(timeline, deadline);
     }
     // The WAL receiver of an unreachable primary is stopped only when replay reaches the end of the WAL.
-    if (poll % kPollsPerConflictCheck == 0) (void)co_await unblock_replay({.ends_pause = true}, deadline);
+    const ReplayUnblocking how{.ends_pause = true};
+    if (poll % kPollsPerConflictCheck == 0) (void)co_await unblock_replay(how, deadline);
     if (advance(replayed, state->lsn(0, "replayed"))) limit = std::min(deadline, loop_.after(kConfigurationLoads));
     if (loop_.now() >= limit)
       co_return fail(Errc::timeout, "not promoted: PostgreSQL has not loaded its configuration as a primary");

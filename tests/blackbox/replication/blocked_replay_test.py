@@ -71,6 +71,7 @@ def test_a_switchover_to_a_member_with_a_locked_catalog_is_refused(clusters):
         wait_until("replay waits", 30, lambda: reader.execute(waiting).rowcount)
         with pytest.raises(AssertionError, match=": 412 "):
             switch_over(clusters, "a1", candidate="a2")
+        clusters.site.said("a1", "logins to its PostgreSQL time out")
 
 
 def test_a_reader_does_not_block_an_asynchronous_failover(clusters):
@@ -88,6 +89,22 @@ def test_a_switchover_prefers_the_replica_that_has_replayed_more(clusters):
         clusters.replicates("a1", "a3")
         switch_over(clusters, "a1")
         assert clusters.first_with_role("primary", "a2", "a3") == "a3"
+
+
+def test_a_switchover_avoids_a_stalled_replica(clusters):
+    clusters.create("a1", "a3")
+    clusters.site.agent("a2", scope="a", top={"tags": {"failover_priority": 5}})
+    clusters.replicates("a1", "a2", "a3")
+    started = clusters.site.sql("a1", "select pg_postmaster_start_time()")
+    with suspended(*clusters.site.sql("a2", "select pid from pg_stat_wal_receiver")):
+        with pytest.raises(AssertionError, match=": 412 "):
+            switch_over(clusters, "a1", candidate="a2")
+        clusters.site.said("a1", "is not receiving WAL")
+        assert clusters.site.sql("a1", "select pg_postmaster_start_time()") == started
+    clusters.replicates("a1", "a2", "a3")
+    with suspended(*clusters.site.sql("a2", "select pid from pg_stat_wal_receiver")):
+        switch_over(clusters, "a1")
+        clusters.wait_role("primary", "a3")
 
 
 def test_a_standby_leader_refuses_a_switchover_to_a_lagging_member(clusters):
