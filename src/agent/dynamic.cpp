@@ -103,13 +103,7 @@ void Dynamic::set(const model::DynamicConfig& config, std::string json, bool pat
 
 pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) {
   pg::FileInputs inputs = file_inputs(settings_, in_force_, local_.install().version, warnings);
-  if (in_force_.standby_cluster) {
-    inputs.standby_cluster = *in_force_.standby_cluster;
-  } else if (const auto& before = local_.server().inputs().standby_cluster.recovery; before.contains("restore_command")) {
-    inputs.standby_cluster.recovery["restore_command"] = before.at("restore_command");  // a promotion first replays the archive
-  }
-  // It overrides the member's own delay, and applies only to a standby leader, which is now being promoted.
-  if (!in_force_.standby_cluster) inputs.standby_cluster.recovery["recovery_min_apply_delay"] = "0";
+  inputs.standby_cluster = standby_.settings();
   if (relays_feedback_) inputs.parameters["hot_standby_feedback"] = "on";
   wire::enforce_archive_settings(json_, local_.install().version, inputs.parameters);
   for (auto& role : inputs.roles) wire::enforce_archive_settings(json_, local_.install().version, role.second.parameters);
@@ -142,6 +136,7 @@ void Dynamic::load() {
     reading = wire::ConfigReading{};
   }
   set(reading->config, json, false);
+  standby_.set_section(in_force_.standby_cluster);
   std::vector<std::string> told_by_run;
   local_.set_inputs(current_inputs(told_by_run));
 }
@@ -151,9 +146,21 @@ void Dynamic::replace_defaults() {
   if (copied_.empty()) local_.set_inputs(current_inputs(told_by_run));
 }
 
+// The core acts on the view at once. It must neither connect under a member's name (W9b) nor lack the archive (C8) meanwhile.
+void Dynamic::update_standby_settings(const model::ClusterView& view) {
+  if (view.term) standby_.set_term(view.term->value);
+  standby_.set_section(view.config->value.standby_cluster);
+  if (local_.server().inputs().standby_cluster == standby_.settings()) return;
+  pg::FileInputs inputs = local_.server().inputs();
+  inputs.standby_cluster = standby_.settings();
+  local_.set_inputs(std::move(inputs));
+  render_();
+}
+
 void Dynamic::take(const model::ClusterView& view) {
   if (access_.update_members(view)) changed_.notify();
   if (!view.config) return;  // gone: what was in force stays, the leader writes it again
+  update_standby_settings(view);
   const bool logical = std::ranges::any_of(view.config->value.slots, [](const auto& slot) { return slot.second.logical; });
   const bool relays = logical && ha::relays_to_candidate(view, local_.settings().name);
   if (std::exchange(relays_feedback_, relays) != relays) changed_.notify();
@@ -173,13 +180,6 @@ void Dynamic::take(const model::ClusterView& view) {
     log::info(kConfigLog, "the dynamic configuration changed revision={}", view.config->mod);
   }
   set(view.config->value, view.config_json, patroni);
-  if (in_force_.standby_cluster) {
-    // The core acts on the new section at once, and must not connect under a member's name meanwhile (W9b).
-    pg::FileInputs inputs = local_.server().inputs();
-    const bool changed = std::exchange(inputs.standby_cluster, *in_force_.standby_cluster) != *in_force_.standby_cluster;
-    local_.set_inputs(std::move(inputs));
-    if (changed) render_();
-  }
   tell_adjusted();
   revision_ = view.config->mod;
   changed_.notify();
@@ -258,7 +258,7 @@ Task<std::optional<bool>> Dynamic::compute_inputs() {
   warned_ = std::move(warnings);
   if (unchanged) co_return false;
   inputs_before_check_ = std::move(unchecked);
-  if (in_force_.standby_cluster) inputs.standby_cluster = *in_force_.standby_cluster;  // it may have changed during the check
+  inputs.standby_cluster = standby_.settings();  // it may have changed during the check
   const bool differs = !(before == inputs);
   local_.set_inputs(std::move(inputs));
   co_return differs;

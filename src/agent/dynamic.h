@@ -13,6 +13,7 @@
 
 #include "agent/client_access.h"
 #include "agent/local_pg.h"
+#include "agent/standby_settings.h"
 #include "conf/agent_settings.h"
 #include "conf/dynamic_postgresql.h"
 #include "model/cluster.h"
@@ -59,6 +60,7 @@ class Dynamic {
   Task<std::optional<bool>> compute_inputs();  // whether they differ from those before; nullopt: they could not be checked
   Task<void> keep_copy();
   [[nodiscard]] pg::FileInputs current_inputs(std::vector<std::string>& warnings);
+  void update_standby_settings(const model::ClusterView& view);
   void tell_adjusted();
   void warn_of_ineffective_settings();  // once for each, while it stays stored
   void set(const model::DynamicConfig& config, std::string json, bool patroni_members);
@@ -71,6 +73,7 @@ class Dynamic {
   net::Event changed_;
   model::DynamicConfig wanted_;
   model::DynamicConfig in_force_;
+  StandbySettings standby_;
   std::string json_;
   model::Revision revision_ = 0;  // of json_
   model::Revision computed_ = 0;

@@ -164,6 +164,8 @@ struct TermRecord {
   Lsn demoted_at{};
   // Standby term: the lowest demoted_at on `timeline` since the demotion. The other side may have been promoted there (C6).
   Lsn preserved_to{};
+  // Standby term: that of `standby_cluster`. A promotion needs it after the section has been removed (C8).
+  std::string restore_command{};
   bool operator==(const TermRecord&) const = default;
 };
 

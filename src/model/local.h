@@ -90,6 +90,8 @@ struct PgConfig {
   bool gate_closed = true;  // pg_hba rejects every client but ours and replication
   Term term = 0;            // pgdba.term; 0 on a standby
   bool awaits_timeline = false;  // clients wait until this standby has flushed the first WAL of its leader's new timeline
+  // PostgreSQL reveals the end of the archive only by waiting for the rest of wal_retrieve_retry_interval, which a slow restore_command exceeds.
+  bool long_retry_interval = false;
   std::string starts{};          // pgdba.starts; empty except on a primary that accepts clients
   bool operator==(const PgConfig&) const = default;
 };

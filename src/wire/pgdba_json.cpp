@@ -58,6 +58,7 @@ Result<model::TermRecord> parse_term(std::string_view text) {
     r.timeline = f.timeline("timeline");
     r.demoted_at = parse_lsn(f.text("demoted_at")).value_or(Lsn{});
     r.preserved_to = parse_lsn(f.text("preserved_to")).value_or(Lsn{});
+    r.restore_command = f.text("restore_command");
     return r;
   });
 }
@@ -68,6 +69,7 @@ std::string format_term(const model::TermRecord& r) {
   if (r.failure_timeout != 0s) w.integer("failure_timeout_ms", to_ms(r.failure_timeout));
   if (r.demoted_at != Lsn{}) w.text("demoted_at", format_lsn(r.demoted_at));
   if (r.preserved_to != Lsn{}) w.text("preserved_to", format_lsn(r.preserved_to));
+  if (!r.restore_command.empty()) w.text("restore_command", r.restore_command);
   w.unsigned_integer("timeline", r.timeline).end_object();
   return w.take();
 }

@@ -126,6 +126,7 @@ TermRecord Acquisition::term_for(const Step& step, const Claim& claim) const {
     term.timeline = claim.standby_term->timeline;
     term.demoted_at = claim.standby_term->demoted_at;
     term.preserved_to = claim.standby_term->preserved_to;
+    term.restore_command = claim.standby_term->restore_command;
   }
   return term;
 }

@@ -17,26 +17,35 @@ namespace pgdba::ha {
 using model::PgConfig;
 using model::SyncState;
 
+bool ClusterPromotion::is_archive_pending(const Step& step) const {
+  if (!step.running()) return false;
+  if (!step.answers().has_archive)  // possibly not loaded yet
+    return !current_.archive_abandoned && !step.keys().term->value.restore_command.empty();
+  return !step.answers().starved || current_.archive_exhausted_at < current_.wanted_at + waits::kRetry;
+}
+
 // Stops streaming and replays what is left on disk and in the archive. Returns true when nothing is left.
 bool ClusterPromotion::finish_replay(Step& step) {
   if (step.running() && (std::exchange(current_.replayed, step.answers().replay_lsn) != step.answers().replay_lsn ||
                          step.answers().replay_in_conflict || step.answers().replay_delayed))
     current_.replayed_at = step.now;
-  const bool stalled = step.now >= std::max(current_.wanted_at, current_.replayed_at) + waits::kNextWalFromArchive;
+  const Duration idle = step.now - std::max(current_.wanted_at, current_.replayed_at);
   // `starved` stays set while a slow restore_command fetches the next file, so a later failed attempt must be seen.
   if (step.running() && step.answers().starved && !step.answers().recovery_active)
     current_.archive_exhausted_at = step.pg().measured_at;
-  const bool archive_pending =
-      step.running() && step.answers().has_archive &&
-      (!step.answers().starved || current_.archive_exhausted_at < current_.wanted_at + waits::kRetry);
-  if (stalled && archive_pending && !current_.archive_abandoned) {
+  const bool archive_pending = is_archive_pending(step);
+  if (idle >= waits::kNextWalFromArchive && archive_pending && !current_.archive_abandoned) {
     current_.archive_abandoned = true;
     stop_now(step, "restore_command makes no progress; promoting without the archive");
     return false;
   }
   const auto source = current_.archive_abandoned ? PgConfig::Upstream::none : PgConfig::Upstream::remote;
-  if (!server_.run_standby(step, standby_config(step, source), "preparing to promote the cluster")) return false;
+  PgConfig want = standby_config(step, source);
+  want.long_retry_interval = current_.slow_archive && !current_.archive_abandoned;
+  if (!server_.run_standby(step, want, "preparing to promote the cluster")) return false;
   const model::PgAnswers& answers = step.answers();
+  // With a walreceiver, the next interval could follow the end of its stream instead of an attempt at the archive.
+  if (archive_pending && answers.receiver_pid == 0 && idle >= 2 * waits::kRetry) current_.slow_archive = true;
   if (answers.replay_paused) {
     stop_fast(step, "WAL replay is paused");
     return false;

@@ -4,7 +4,7 @@
 //
 // Invariant (C7): the first `sync` lists only members that have flushed all of the leader's WAL.
 //
-// Invariant: the archive is abandoned only with a warning, and not because of a recovery conflict or an apply delay.
+// Invariant (C8): the archive is abandoned only with a warning, and not for a recovery conflict or an apply delay.
 #pragma once
 
 #include <optional>
@@ -27,7 +27,7 @@ class ClusterPromotion {
   void warn_of_abandoned_archive(Step& step) const;
 
   void begin_tenure() { current_ = {}; }
-  void cancel() { current_.wanted_at = {}; }
+  void cancel() { current_ = {}; }
 
  private:
   struct PerTenure {
@@ -35,9 +35,11 @@ class ClusterPromotion {
     Lsn replayed;
     BootTime replayed_at{};
     BootTime archive_exhausted_at{};
+    bool slow_archive = false;
     bool archive_abandoned = false;
   };
 
+  [[nodiscard]] bool is_archive_pending(const Step& step) const;
   bool finish_replay(Step& step);
   [[nodiscard]] std::optional<model::SyncState> first_sync(const Step& step) const;
 

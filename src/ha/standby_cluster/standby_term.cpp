@@ -23,6 +23,13 @@ using model::PgProcess;
 using model::SyncState;
 using model::TermRecord;
 
+static std::string restore_command_to_record(const Step& step) {
+  const auto& section = step.config().standby_cluster;
+  if (!section) return step.in_standby_term() ? step.keys().term->value.restore_command : "";
+  const auto command = section->recovery.find("restore_command");
+  return command == section->recovery.end() ? "" : command->second;
+}
+
 bool lacks_demoted_wal(const Step& step) {
   const TermRecord& term = step.keys().term->value;
   if (!step.rules.c1_demoted_wal || term.demoted_at == Lsn{}) return false;
@@ -89,6 +96,7 @@ void StandbyTerm::begin(Step& step, Txn txn, const std::string& why) {
     txn.puts.emplace_back(timeline_key(end.timeline), record, 0);
   }
   if (step.keys().sync) txn.deletes.push_back(key_of(KeyKind::sync));
+  term.restore_command = restore_command_to_record(step);
   Claim claim{kStandbyTerm, why};
   claim.standby_term = &term;
   change_term(step, std::move(txn), claim);
@@ -126,6 +134,10 @@ void StandbyTerm::demote_cluster(Step& step) {
 }
 
 bool StandbyTerm::record_timelines(Step& step, const UpstreamHistory* source) {
+  if (step.in_standby_term() && step.keys().term->value.restore_command != restore_command_to_record(step)) {
+    begin(step, {}, "standby_cluster.restore_command has changed");
+    return false;
+  }
   if (on_replaced_timeline(step) && source == nullptr && !remote_urls(step).empty())
     return true;  // the remote primary decides which one counts
   const uint32_t own = known_local_wal(step).timeline;

@@ -7,6 +7,8 @@
 // other cluster. The term then records the end of the leader's WAL, and a member that lacks it does not lead.
 //
 // Invariant (C2): the remote primary's timelines are recorded in etcd before they are streamed.
+//
+// Invariant (C8): a standby term keeps the last configured restore_command until the promotion is complete.
 #pragma once
 
 #include <optional>
@@ -50,6 +52,7 @@ class StandbyTerm {
   // The duty of the lock holder in any other term, once the configuration names a remote primary.
   void demote_cluster(Step& step);
   // Marks the local timeline and those of `source`, first on disk and then in etcd. Returns true when both are current.
+  // A changed restore_command is recorded first.
   bool record_timelines(Step& step, const UpstreamHistory* source);
 
  private:

@@ -12,6 +12,7 @@ namespace {
 using model::PgConfig;
 using model::SyncNames;
 
+constexpr std::string_view kLongRetryInterval = " retry=long";
 constexpr std::string_view kAwaitsTimeline = " awaits=timeline";
 constexpr std::string_view kEscapeDigits = "0123456789ABCDEF";
 
@@ -88,11 +89,14 @@ std::string format_ha_config(const PgConfig& config) {
                      word_of(kUpstreams, config.upstream), percent_encode(config.upstream_member),
                      percent_encode(config.upstream_conn_url), percent_encode(config.freeze_nonce),
                      word_of(kKinds, config.sync_names.kind), config.sync_names.count, join(names, ","),
-                     config.gate_closed ? "closed" : "open", config.term, config.awaits_timeline ? kAwaitsTimeline : "");
+                     config.gate_closed ? "closed" : "open", config.term, config.awaits_timeline ? kAwaitsTimeline : "") +
+         std::string(config.long_retry_interval ? kLongRetryInterval : "");
 }
 
 std::optional<PgConfig> parse_ha_config(std::string_view text) {
   PgConfig out;
+  out.long_retry_interval = text.ends_with(kLongRetryInterval);
+  if (out.long_retry_interval) text.remove_suffix(kLongRetryInterval.size());
   out.awaits_timeline = text.ends_with(kAwaitsTimeline);
   if (out.awaits_timeline) text.remove_suffix(kAwaitsTimeline.size());
   std::vector<std::string> words = split(text, ' ');

@@ -141,7 +141,7 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
     set(out, target, "");
   }
   if (!pg_has(install.major(), PgFeature::no_promote_trigger_file)) set(out, "promote_trigger_file", "");
-  set(out, "wal_retrieve_retry_interval", "200ms");
+  set(out, "wal_retrieve_retry_interval", config.long_retry_interval ? "30s" : "200ms");
   set(out, "synchronous_standby_names", format_sync_names(config.sync_names));
   set(out, "primary_conninfo", conninfo);
   bool streams = config.upstream == PgConfig::Upstream::member;

@@ -2,6 +2,7 @@
 import contextlib
 import json
 import os
+import pathlib
 import shutil
 import signal
 import subprocess
@@ -275,10 +276,28 @@ def test_blocked_replay_is_not_mistaken_for_a_stalled_archive(clusters, obstacle
     assert clusters.content("b1") == ["1", "2", "3", "4"]
 
 
-def test_a_promotion_waits_for_a_slow_download(clusters):
+@pytest.mark.parametrize("survivor", ["b1", "b2"])
+def test_an_agent_that_starts_during_a_promotion_reads_the_archive(clusters, survivor):
+    write_and_archive, site = create_with_archive(clusters), clusters.site
+    clusters.configure("b1", pause=True)
+    clusters.configure("b1", standby_cluster=None)
+    for name in ("b2", "b1"):
+        copy = pathlib.Path(site.data(name), "patroni.dynamic.json")
+        wait_until(f"{name} has stored the configuration", 30, lambda: "standby_cluster" not in copy.read_text())
+        clusters.kill(name)
+    write_and_archive()
+    clusters.start(survivor)
+    wait_until("the agent answers", 30, lambda: http(clusters.url(survivor, "config"))[0] == 200)
+    clusters.configure(survivor, pause=None)
+    clusters.wait_role("primary", survivor)
+    assert clusters.content(survivor) == ["1", "2"]
+
+
+@pytest.mark.parametrize("command", ["{} && sleep 5", "sleep 1; {}"], ids=["download", "every call"])
+def test_a_promotion_waits_for_a_slow_archive(clusters, command):
     write_and_archive = create_with_archive(clusters)
     (copy,) = clusters.site.sql("b1", "show restore_command")
-    clusters.configure("b1", standby_cluster={"restore_command": f"{copy} && sleep 5"})
+    clusters.configure("b1", standby_cluster={"restore_command": command.format(copy)})
     wait_until("the command is loaded", 30, lambda: "sleep" in clusters.site.sql("b1", "show restore_command")[0])
     for _ in range(3):
         write_and_archive()

@@ -158,6 +158,7 @@ TEST(ClusterJson, our_keys_round_trip) {
   EXPECT_EQ(value(parse_term(format_term(term))), term);
   term.demoted_at = Lsn{0x2000};
   term.preserved_to = Lsn{0x1000};
+  term.restore_command = "cp \"/archive/%f\" %p\n";
   EXPECT_EQ(value(parse_term(format_term(term))), term);
   Beat beat{9, 123456};
   EXPECT_EQ(value(parse_beat(format_beat(beat))), beat);
