@@ -95,6 +95,8 @@ def test_a_switchover_avoids_a_stalled_replica(clusters):
     clusters.create("a1", "a3")
     clusters.site.agent("a2", scope="a", top={"tags": {"failover_priority": 5}})
     clusters.replicates("a1", "a2", "a3")
+    current = "select count(*) from pg_stat_replication where flush_lsn = pg_current_wal_flush_lsn()"
+    wait_until("both replicas report no lag", 30, lambda: clusters.site.sql("a1", current) == ("2",))
     started = clusters.site.sql("a1", "select pg_postmaster_start_time()")
     with suspended(*clusters.site.sql("a2", "select pid from pg_stat_wal_receiver")):
         with pytest.raises(AssertionError, match=": 412 "):
