@@ -93,7 +93,11 @@ std::vector<LogLine> LogReader::read() {
 }
 
 void LogReader::stream(bool follow, const LogSink& sink) {
-  for (sink(read()); follow; sink(read())) std::this_thread::sleep_for(200ms);
+  for (;;) {
+    sink(read());
+    if (!follow) return;
+    std::this_thread::sleep_for(200ms);
+  }
 }
 
 }  // namespace pgdba::deploy
