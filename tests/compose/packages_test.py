@@ -3,6 +3,7 @@ pooler before it on 6433, following the leader by Patroni's own keys. Patroni's 
 until a test turns to synchronous replication, before it claims that nothing acknowledged is lost."""
 import json
 import re
+import time
 
 import pytest
 
@@ -143,6 +144,10 @@ def test_the_same_fault_for_a_direct_client(ready, tell, fault):
     """For the table beside ours: asynchronous, as people run it, so what is lost is counted and not judged."""
     outcome, _ = suffer(ready, fault, ready.endpoints())
     tell(fault, "Patroni, direct", outcome)
+    if "etcd" in fault.name:  # Patroni can still demote itself after the outage, when a request that began during it times out
+        ended = time.time()
+        for name, (_, port) in NODES.items():
+            wait_until(f"{name} has read etcd again", 90, lambda: json.loads(http(f"http://127.0.0.1:{port}/patroni")[1])["dcs_last_seen"] > ended)
 
 
 @pytest.fixture
