@@ -137,6 +137,7 @@ void Dynamic::load() {
   }
   set(reading->config, json, false);
   standby_.set_section(in_force_.standby_cluster);
+  standby_.load(local_.settings().layout);
   std::vector<std::string> told_by_run;
   local_.set_inputs(current_inputs(told_by_run));
 }
@@ -148,8 +149,7 @@ void Dynamic::replace_defaults() {
 
 // The core acts on the view at once. It must neither connect under a member's name (W9b) nor lack the archive (C8) meanwhile.
 void Dynamic::update_standby_settings(const model::ClusterView& view) {
-  if (view.term) standby_.set_term(view.term->value);
-  standby_.set_section(view.config->value.standby_cluster);
+  standby_.update(view);
   if (local_.server().inputs().standby_cluster == standby_.settings()) return;
   pg::FileInputs inputs = local_.server().inputs();
   inputs.standby_cluster = standby_.settings();
@@ -222,6 +222,7 @@ void Dynamic::reload(const conf::AgentSettings& settings) {
 Task<void> Dynamic::run() {
   for (;;) {
     const uint64_t reloads = reloads_;
+    co_await standby_.save(loop_);
     co_await access_.reload_servers();
     const model::Revision revision = revision_;
     const std::optional<bool> differ = co_await compute_inputs();

@@ -36,7 +36,7 @@ bool is_job(const ha::Body& body) { return is_any<ha::Clone, ha::Rewind, ha::Ini
 bool is_preemptable(const ha::Body& body) {
   if (const auto* stop = std::get_if<ha::StopPg>(&body)) return stop->mode == ha::StopPg::Mode::fast;
   // What is left writes files only: it is quick, and half of it would be worse than all.
-  return is_job(body) || is_any<ha::ApplyConfig, ha::StartPg, ha::Promote, ha::MeasureWal, ha::EndRecoveryConflict,
+  return is_job(body) || is_any<ha::ApplyConfig, ha::StartPg, ha::Promote, ha::MeasureWal, ha::EndRecoveryConflict, ha::CheckArchiveEnd,
                                 ha::EnsurePoolerAuth, ha::ProbeSync, ha::WriteWal, ha::EndWalsender, ha::SyncSlots, ha::CopySlots>(body);
 }
 

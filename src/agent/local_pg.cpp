@@ -9,9 +9,11 @@
 #include "net/log.h"
 #include "net/process.h"
 #include "os/durable.h"
+#include "pg/archive/unreplayed_wal.h"
 #include "pg/datadir/failed_bootstrap.h"
 #include "pg/datadir/marks.h"
 #include "pg/datadir/newcomer.h"
+#include "pg/server/processes.h"
 #include "pg/sql/slots.h"
 #include "pg/wal/fork_segment.h"
 #include "pg/wal/history.h"
@@ -131,6 +133,9 @@ Task<void> LocalPg::watch() {
     if (!wanted_) co_await due_.wait_until(reading_.measured_at + interval);
     wanted_ = false;
     reading_ = co_await observer_.observe(loop_.after(kReading));
+    if (reading_.process == model::PgProcess::starting && reading_.on_disk.upstream == model::PgConfig::Upstream::remote &&
+        reading_.on_disk.upstream_conn_url.empty())
+      reading_.restore_command_pid = pg::restore_command_pid(server_.settings().layout);
     if (!reading_.all_dead) last_alive = loop_.now();
     if (reading_.answers && !reading_.answers->streaming_from.empty() && !reading_.novote) methods_tried_ = false;
     judge_newcomer();
@@ -472,6 +477,12 @@ Task<Result<bool>> LocalPg::perform(ha::Body body) {
   }
   if (const auto* a = std::get_if<ha::Rewind>(&body)) {
     co_return as_bool(co_await pg::rewind(server_, a->conn_url, &progress_, loop_.after(kJob)));
+  }
+  if (const auto* a = std::get_if<ha::CheckArchiveEnd>(&body)) {
+    const auto file = co_await pg::find_unreplayed_wal(server_, a->replayed, observer_.wal_segment_size());
+    if (!file) co_return tl::unexpected(file.error());
+    if (file->empty()) co_return true;
+    co_return fail(Errc::invalid, "the archive contains " + *file + ", which was not replayed");
   }
   if (std::holds_alternative<ha::EndRecoveryConflict>(body)) {
     co_return co_await server_.unblock_replay(pg::Server::ReplayUnblocking(), loop_.after(kQuick));

@@ -118,7 +118,7 @@ std::string_view name_of(const Body& body) {
       "ensure_pooler_auth", "clone", "rewind",          "record_timeline", "skip_timelines", "mark_novote", "clear_novote",   "probe_sync",
       "write_wal",   "end_walsender", "sync_slots",     "copy_slots", "set_deadline", "cancel_job", "answer",        "exit",                "probe_peer",
       "fetch_history", "tend_logical_slots", "keep_record", "attend_pg", "finish_recovery", "send_heartbeat", "request_consent", "ping_leader", "probe_link",
-      "find_starts", "discard_timelines", "end_recovery_conflict"};
+      "find_starts", "discard_timelines", "end_recovery_conflict", "check_archive_end"};
   static_assert(std::size(names) == std::variant_size_v<Body>);
   return names[body.index()];
 }

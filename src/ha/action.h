@@ -102,6 +102,7 @@ struct MarkNovote {};   // durable: this data directory is about to be replaced 
 struct ClearNovote {};
 struct ProbeSync {};     // commits a probe and waits until its backend shows wait event SyncRep (Y3); -> succeeded
 struct EndRecoveryConflict {};  // terminates the sessions that may block replay
+struct CheckArchiveEnd { model::Position replayed; };  // fails if the archive of standby_cluster has later WAL (C8)
 struct WriteWal {};      // a little WAL, flushed, so that standbys have something to confirm (Y2), or a disk shows that it hangs
 struct EndWalsender { int pid; std::string why; };
 // Physical slots, and drops of any (ha/slots/slots.h): in this order.
@@ -145,7 +146,7 @@ using Body = std::variant<GrantLease, KeepAlive, ProveLock, Txn, ReadCluster, Wr
                           ApplyConfig, StartPg, StopPg, Promote, Checkpoint, MeasureWal, InitDb, CreateUsers, EnsurePoolerAuth,
                           Clone, Rewind, RecordTimeline, SkipTimelines, MarkNovote, ClearNovote, ProbeSync, WriteWal, EndWalsender, SyncSlots, CopySlots,
                           SetDeadline, CancelJob, Answer, Exit, ProbePeer, FetchHistory, TendLogicalSlots, KeepRecord, AttendPg, FinishRecovery,
-                          SendHeartbeat, RequestConsent, PingLeader, ProbeLink, FindStarts, DiscardTimelines, EndRecoveryConflict>;
+                          SendHeartbeat, RequestConsent, PingLeader, ProbeLink, FindStarts, DiscardTimelines, EndRecoveryConflict, CheckArchiveEnd>;
 
 struct Action {
   ActionId id = 0;

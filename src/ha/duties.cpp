@@ -106,7 +106,7 @@ void lead(Parts& parts, Step& step) {
   if (parts.failsafe.leads_by_consent(step))
     step.say("continue to run as a leader because failsafe mode is enabled and all members are accessible");
   if (!parts.tenure.has_led()) parts.tenure.note_leading(step);
-  parts.cluster_promotion.warn_of_abandoned_archive(step);
+  ClusterPromotion::warn_of_abandoned_archive(step);
   if (parts.external.attach_guardian(step) || parts.switchover.restart_in_place(step) || parts.switchover.proceed(step))
     return;
   parts.switchover.finish_restart(step);

@@ -91,6 +91,7 @@ void observe_completions(Parts& parts, Step& step) {
     parts.sync.completed(*finished);
     parts.primary.completed(*finished);
     parts.promotion.completed(*finished);
+    parts.cluster_promotion.completed(*finished);
     if (const auto acquired = parts.acquisition.completed(step, *finished)) begin_tenure(parts, step, *acquired);
   }
 }

@@ -166,6 +166,7 @@ struct TermRecord {
   Lsn preserved_to{};
   // Standby term: that of `standby_cluster`. A promotion needs it after the section has been removed (C8).
   std::string restore_command{};
+  WallTime archive_abandoned_at{};  // when the cluster was promoted before the end of its archive; 0: not recently (C8)
   bool operator==(const TermRecord&) const = default;
 };
 

@@ -70,7 +70,7 @@ inline constexpr const char* kRemotePrimary = "the remote primary";
 inline constexpr const char* kRemoteStandby = "a remote standby";
 // A warning of the leader, which the command that requested the promotion repeats.
 inline constexpr const char* kPromotedWithoutArchive =
-    "restore_command was too slow to confirm the end of the archive before the promotion; commits may be missing";
+    "the cluster was promoted without reaching the end of its archive, so commits may be missing; see the agent's log";
 
 // What this node's PostgreSQL is meant to be configured as, beside the parameters that come from the dynamic
 // configuration. ApplyConfig writes all of it; `loaded` in LocalPg tells what the running server has taken.
@@ -191,6 +191,7 @@ struct LocalPg {
   uint64_t incarnation = 0;        // changes with each postmaster; 0: none has been seen
   bool exit_unexpected = false;    // the last postmaster ended although nobody here had told it to
   bool exit_after_panic = false;   // its log says PANIC on an fsync or write of WAL (H4)
+  int restore_command_pid = 0;     // known only while a standby leader starts from its archive; 0: none
   int crashed_pid = 0;             // the child process whose crash stopped it; 0: none; -1: not identified
   // End of the last valid record on disk and its timeline. Stopped: after MeasureWal. Stopping: when pg_control says "shut
   // down", which it says after the last backend has gone and the shutdown record is on disk.

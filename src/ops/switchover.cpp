@@ -28,6 +28,7 @@ bool sync_mode(const Sight& sight) {
 
 // Why this member should not lead now; empty: it can.
 std::string objection(const Sight& sight, const MemberSight& candidate) {
+  if (!candidate.status && candidate.state == "streaming") return fmt::format("the agent of {} was not reached", candidate.name);
   if (!candidate.status) return fmt::format("{} is {}", candidate.name, candidate.state);
   if (candidate.status->tags.nofailover) return fmt::format("{} has the tag nofailover", candidate.name);
   if (!candidate.status->tags.may_lead()) return fmt::format("{} has a failover_priority below 1", candidate.name);

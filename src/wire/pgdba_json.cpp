@@ -59,6 +59,7 @@ Result<model::TermRecord> parse_term(std::string_view text) {
     r.demoted_at = parse_lsn(f.text("demoted_at")).value_or(Lsn{});
     r.preserved_to = parse_lsn(f.text("preserved_to")).value_or(Lsn{});
     r.restore_command = f.text("restore_command");
+    r.archive_abandoned_at = parse_utc(f.text("archive_abandoned_at")).value_or(WallTime{});
     return r;
   });
 }
@@ -70,6 +71,7 @@ std::string format_term(const model::TermRecord& r) {
   if (r.demoted_at != Lsn{}) w.text("demoted_at", format_lsn(r.demoted_at));
   if (r.preserved_to != Lsn{}) w.text("preserved_to", format_lsn(r.preserved_to));
   if (!r.restore_command.empty()) w.text("restore_command", r.restore_command);
+  if (r.archive_abandoned_at != WallTime{}) w.text("archive_abandoned_at", format_utc(r.archive_abandoned_at));
   w.unsigned_integer("timeline", r.timeline).end_object();
   return w.take();
 }

@@ -100,7 +100,7 @@ LONG_SIMULATIONS = [
 ]
 POSTGRES_VERSIONS = range(13, 20)
 NEWEST_FOR_INSTALLED_PGBACKREST = 15  # of Debian 12
-OLDEST_VERSION_SAMPLES = ["blackbox/replication/standby_cluster_test.py::test_a_new_standby_leader_reads_the_archive"]
+OLDEST_VERSION_SAMPLES = ["blackbox/replication/standby_archive_test.py::test_a_new_standby_leader_reads_the_archive"]
 NEWEST_VERSION_SAMPLES = [
     "blackbox/upgrade/versions_test.py",
     "blackbox/recovery/recovery_crashes_test.py::test_three_crashes",

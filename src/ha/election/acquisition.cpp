@@ -12,6 +12,7 @@
 #include "ha/patroni/mixed_cluster.h"
 #include "ha/step/keys.h"
 #include "ha/step/timelines.h"
+#include "ha/waits.h"
 
 namespace pgdba::ha {
 
@@ -110,6 +111,16 @@ bool Acquisition::stopped_on_own_timeline(const Step& step) const {
   return record == timelines.end() || record->second.value.node == step.self.name;
 }
 
+// C8: the warning survives a change of the leader, and begins again if the promotion had not completed.
+static WallTime archive_abandoned_at(const Step& step, const Claim& claim) {
+  if (claim.abandons_archive) return step.view.wall;
+  const auto& current = step.keys().term;
+  if (!current || claim.standby_term != nullptr || current->value.archive_abandoned_at == WallTime{}) return {};
+  if (!step.pg().timeline_starts.contains(current->value.timeline)) return step.view.wall;
+  const WallTime at = current->value.archive_abandoned_at;
+  return step.view.wall < at + waits::kAbandonedArchiveShown ? at : WallTime{};
+}
+
 TermRecord Acquisition::term_for(const Step& step, const Claim& claim) const {
   const auto& current = step.keys().term;
   TermRecord term;
@@ -117,6 +128,7 @@ TermRecord Acquisition::term_for(const Step& step, const Claim& claim) const {
   term.leader = step.self.name;
   term.from = current ? current->value.leader : "";
   term.cause = claim.cause;
+  term.archive_abandoned_at = archive_abandoned_at(step, claim);
   if (current && claim.sync && configured_failure_timeout(step) > Duration{})
     term.failure_timeout = current->value.failure_timeout;
   // After a reset, etcd shows an older term than the remembered one.

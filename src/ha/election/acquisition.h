@@ -26,6 +26,7 @@ struct Claim {
   std::optional<model::SyncState> sync{};
   bool continues_term = false;                      // the same primary is still running
   const model::TermRecord* standby_term = nullptr;  // the timeline and positions of a standby term
+  bool abandons_archive = false;
 };
 
 Txn leader_and_sync_unchanged(const Step& step);

@@ -8,6 +8,7 @@
 #include "ha/member/local_server.h"
 #include "ha/standby_cluster/standby_term.h"
 #include "ha/step/postgres.h"
+#include "ha/step/timelines.h"
 #include "ha/sync/standby_streams.h"
 #include "ha/waits.h"
 #include "model/tags.h"
@@ -18,17 +19,28 @@ using model::PgConfig;
 using model::SyncState;
 
 bool ClusterPromotion::is_archive_pending(const Step& step) const {
-  if (!step.running()) return false;
+  if (!step.running()) return step.pg().restore_command_pid != 0;
   if (!step.answers().has_archive)  // possibly not loaded yet
     return !current_.archive_abandoned && !step.keys().term->value.restore_command.empty();
   return !step.answers().starved || current_.archive_exhausted_at < current_.wanted_at + waits::kRetry;
 }
 
+void ClusterPromotion::note_progress(const Step& step) {
+  if (std::exchange(current_.restore_command_pid, step.pg().restore_command_pid) != step.pg().restore_command_pid)
+    current_.replayed_at = step.now;
+  if (!step.running()) return;
+  const model::PgAnswers& answers = step.answers();
+  const bool advanced = std::exchange(current_.replayed, answers.replay_lsn) != answers.replay_lsn;
+  if (advanced || answers.replay_in_conflict || answers.replay_delayed) current_.replayed_at = step.now;
+}
+
+void ClusterPromotion::completed(const Finished& finished) {
+  if (finished.is<CheckArchiveEnd>() && !finished.dropped()) current_.reached_archive_end = finished.ok();
+}
+
 // Stops streaming and replays what is left on disk and in the archive. Returns true when nothing is left.
 bool ClusterPromotion::finish_replay(Step& step) {
-  if (step.running() && (std::exchange(current_.replayed, step.answers().replay_lsn) != step.answers().replay_lsn ||
-                         step.answers().replay_in_conflict || step.answers().replay_delayed))
-    current_.replayed_at = step.now;
+  note_progress(step);
   const Duration idle = step.now - std::max(current_.wanted_at, current_.replayed_at);
   // `starved` stays set while a slow restore_command fetches the next file, so a later failed attempt must be seen.
   if (step.running() && step.answers().starved && !step.answers().recovery_active)
@@ -94,14 +106,20 @@ void ClusterPromotion::proceed(Step& step) {
     if (std::ranges::any_of(step.keys().members, has_it)) standby_term_.resign(step, step.state());
     return;
   }
+  if (step.answers().has_archive && !current_.reached_archive_end.has_value()) {
+    step.emit(CheckArchiveEnd{known_local_wal(step)}, "preparing to promote the cluster");
+    return;
+  }
   if (step.pg().novote) return void(step.emit(ClearNovote{}, "the cluster is promoted with this data"));
   const std::optional<SyncState> sync = step.sync_wanted() ? first_sync(step) : std::nullopt;
-  warns_until_ = current_.archive_abandoned ? step.now + waits::kAbandonedArchiveShown : BootTime{};
-  if (sync || !step.sync_wanted()) standby_term_.end(step, sync);
+  const bool incomplete = current_.archive_abandoned || !current_.reached_archive_end.value_or(true);
+  if (sync || !step.sync_wanted()) standby_term_.end(step, sync, incomplete);
 }
 
-void ClusterPromotion::warn_of_abandoned_archive(Step& step) const {
-  if (step.now < warns_until_) step.warn(model::kPromotedWithoutArchive);
+void ClusterPromotion::warn_of_abandoned_archive(Step& step) {
+  const WallTime at = step.keys().term ? step.keys().term->value.archive_abandoned_at : WallTime{};
+  if (at != WallTime{} && step.view.wall < at + waits::kAbandonedArchiveShown)
+    step.warn(model::kPromotedWithoutArchive);
 }
 
 }  // namespace pgdba::ha

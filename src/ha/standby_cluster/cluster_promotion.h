@@ -24,7 +24,8 @@ class ClusterPromotion {
 
   void proceed(Step& step);
   // Called in each step of a primary.
-  void warn_of_abandoned_archive(Step& step) const;
+  static void warn_of_abandoned_archive(Step& step);
+  void completed(const Finished& finished);
 
   void begin_tenure() { current_ = {}; }
   void cancel() { current_ = {}; }
@@ -35,11 +36,14 @@ class ClusterPromotion {
     Lsn replayed;
     BootTime replayed_at{};
     BootTime archive_exhausted_at{};
+    int restore_command_pid = 0;
+    std::optional<bool> reached_archive_end;  // the result of CheckArchiveEnd
     bool slow_archive = false;
     bool archive_abandoned = false;
   };
 
   [[nodiscard]] bool is_archive_pending(const Step& step) const;
+  void note_progress(const Step& step);
   bool finish_replay(Step& step);
   [[nodiscard]] std::optional<model::SyncState> first_sync(const Step& step) const;
 
@@ -48,7 +52,6 @@ class ClusterPromotion {
   StandbyTerm& standby_term_;
 
   PerTenure current_;
-  BootTime warns_until_{};
 };
 
 }  // namespace pgdba::ha

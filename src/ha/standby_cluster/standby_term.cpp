@@ -102,10 +102,17 @@ void StandbyTerm::begin(Step& step, Txn txn, const std::string& why) {
   change_term(step, std::move(txn), claim);
 }
 
-void StandbyTerm::end(Step& step, const std::optional<SyncState>& first_sync) {
-  change_term(step, {},
-              {"promotion", "the configuration no longer names a remote primary", acquisition_.next_timeline(step),
-               first_sync});
+void StandbyTerm::end(Step& step, const std::optional<SyncState>& first_sync, bool abandons_archive) {
+  Txn txn;
+  if (step.answers().has_archive || abandons_archive) {  // a successor's lag must include the WAL just restored
+    model::Status status = step.keys().status ? step.keys().status->value : model::Status{};
+    status.optime = step.answers().flush_lsn;
+    txn.puts.push_back(put(KeyKind::status, status));
+  }
+  Claim claim{"promotion", "the configuration no longer names a remote primary", acquisition_.next_timeline(step),
+              first_sync};
+  claim.abandons_archive = abandons_archive;
+  change_term(step, std::move(txn), claim);
 }
 
 void StandbyTerm::resign(Step& step, const std::string& why) {

@@ -47,7 +47,7 @@ class StandbyTerm {
   // `txn` can already change the timeline records.
   void begin(Step& step, Txn txn, const std::string& why);
   // Begins an ordinary term, in which the standby leader is promoted.
-  void end(Step& step, const std::optional<model::SyncState>& first_sync);
+  void end(Step& step, const std::optional<model::SyncState>& first_sync, bool abandons_archive);
   void resign(Step& step, const std::string& why);
   // The duty of the lock holder in any other term, once the configuration names a remote primary.
   void demote_cluster(Step& step);

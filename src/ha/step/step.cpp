@@ -162,6 +162,7 @@ template ActionId Step::emit(Txn, std::string, TxnFor);
 template ActionId Step::emit(WriteFreezeRecord, std::string, TxnFor);
 template ActionId Step::emit(WriteWal, std::string, TxnFor);
 template ActionId Step::emit(EndRecoveryConflict, std::string, TxnFor);
+template ActionId Step::emit(CheckArchiveEnd, std::string, TxnFor);
 template ActionId Step::emit(Body, std::string, TxnFor);
 
 void Step::emit_first(SetDeadline action, std::string reason) {

@@ -7,6 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
+
 #include "base/text.h"
 #include "os/durable.h"
 #include "os/process.h"
@@ -64,6 +66,17 @@ std::vector<pid_t> processes_in(const std::string& data_dir) {
     if (works_in(pid, folder) && is_postgres_or_job(pid)) out.push_back(pid);
   }
   return out;
+}
+
+pid_t restore_command_pid(const Layout& layout) {
+  const auto postmaster = living_postmaster(layout);
+  const std::vector<os::ProcessStat> all = os::all_processes();
+  for (const os::ProcessStat& child : all) {
+    if (child.parent != postmaster || os::command_line(child.id.pid).find(": startup") == std::string::npos) continue;
+    const auto command = std::ranges::find(all, child.id.pid, &os::ProcessStat::parent);
+    if (command != all.end()) return command->id.pid;
+  }
+  return 0;
 }
 
 std::optional<pid_t> living_postmaster(const Layout& layout) {

@@ -33,6 +33,9 @@ std::vector<pid_t> processes_in(const std::string& data_dir);
 // Its pid, when a process of that pid works in the data directory.
 std::optional<pid_t> living_postmaster(const Layout& layout);
 
+// The restore_command of a server that is still starting; 0 if none is running.
+pid_t restore_command_pid(const Layout& layout);
+
 // Where the running server of this data directory can be reached from here: one that somebody else has started has its
 // socket and port where its own files say. Without one: our own folder and `port`.
 struct LocalAddress {

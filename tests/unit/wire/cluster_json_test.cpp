@@ -158,6 +158,7 @@ TEST(ClusterJson, our_keys_round_trip) {
   EXPECT_EQ(value(parse_term(format_term(term))), term);
   term.demoted_at = Lsn{0x2000};
   term.preserved_to = Lsn{0x1000};
+  term.archive_abandoned_at = WallTime{} + std::chrono::hours(400000);
   term.restore_command = "cp \"/archive/%f\" %p\n";
   EXPECT_EQ(value(parse_term(format_term(term))), term);
   Beat beat{9, 123456};
