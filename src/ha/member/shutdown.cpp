@@ -84,10 +84,7 @@ void Shutdown::stop_leader(Step& step) {
     tenure_.set_stop_planned(true);
     return handover_.pass_lock(step);
   }
-  if (!step.is_primary()) {
-    if (step.local_ready()) stop_now(step, kShuttingDown);
-    return;
-  }
+  if (!step.is_primary()) return stop_unobserved_leader(step);
   if (!request.force && switchover_.proceed(step)) return;
   step.say("shutting down: no switchover candidate is available");
   if (!request.force && !step.keys().intents.contains(step.self.name) &&
@@ -101,6 +98,18 @@ void Shutdown::stop_leader(Step& step) {
     streams_.update(step);
     stop_primary(step, request.force ? Duration{} : step.budgets.fast_stop, kShuttingDown);
   }
+}
+
+void Shutdown::stop_unobserved_leader(Step& step) {
+  if (!step.local_ready()) return;
+  const Requests::Shutdown& request = *requests_.shutdown();
+  const bool slow = step.pg().process == model::PgProcess::running && step.pg().query_timed_out;
+  if (request.force || !tenure_.has_led() || !(slow || step.serves_unobserved())) return stop_now(step, kShuttingDown);
+  if (slow && step.now < request.since + waits::kHandOverToLeave)
+    return step.say("shutting down: waiting for PostgreSQL to respond");
+  tenure_.set_stop_planned(true);
+  offer_.prepare();
+  stop_primary(step, step.budgets.fast_stop, kShuttingDown);
 }
 
 void Shutdown::stop_standby(Step& step) {

@@ -3,6 +3,8 @@
 // Invariant (G1): the lock of a former primary is released only after all its processes have exited, or it has written
 // its shutdown record.
 //
+// Invariant: a primary that is slow, or refuses the agent, is first stopped in fast mode, so that it sends all its WAL.
+//
 // Invariant: a shutdown ends within the limits of shutdown_deadline.h. In a pause, it leaves PostgreSQL running.
 #pragma once
 
@@ -41,6 +43,7 @@ class Shutdown {
 
  private:
   void stop_leader(Step& step);
+  void stop_unobserved_leader(Step& step);
   void stop_standby(Step& step);
 
   LeaderLock& lock_;

@@ -14,6 +14,22 @@ TEST(Shutdown, a_leader_that_cannot_read_its_wal_releases_the_lock) {
   EXPECT_EQ(a.given["exit"], 1);
 }
 
+TEST(Shutdown, a_slow_primary_is_awaited_and_then_stopped_in_fast_mode) {
+  for (const bool responds_again : {true, false}) {
+    Rig a("a");
+    const auto answers = a.view.pg.answers;
+    a.view.pg.answers.reset();
+    a.view.pg.query_timed_out = true;
+    a.run("a: told to stop\nwait 1s");
+    ASSERT_EQ(a.given["stop_pg"], 0);
+    if (responds_again) a.view.pg.answers = answers;
+    a.view.pg.query_timed_out = !responds_again;
+    const std::string story = a.run("wait 6s");
+    EXPECT_NE(story.find("fast"), std::string::npos) << story;
+    EXPECT_EQ(story.find("draining") != std::string::npos, responds_again) << story;
+  }
+}
+
 TEST(Shutdown, a_hung_action_does_not_keep_the_lock_of_a_stopped_server) {
   Rig a("a");
   a.endless = {"measure_wal"};
