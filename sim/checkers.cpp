@@ -14,7 +14,10 @@ void Checkers::violate(std::string promise, std::string text) {
 }
 
 void Checkers::forget_writes() {
-  for (const RecordId id : acknowledged_) world_.records[id].acknowledged = false;
+  for (const RecordId id : acknowledged_) {
+    world_.records[id].acknowledged = false;
+    world_.records[id].discarded = true;
+  }
   for (const RecordId id : read_) world_.records[id].read = false;
   acknowledged_.clear();
   unacknowledged_.clear();

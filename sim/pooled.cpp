@@ -97,6 +97,8 @@ void Pooled::told_ok(const std::string& tag) {
   }
   const auto found = std::ranges::find_if(attempts, [&](const Attempt& each) { return records[each.record].acknowledged; });
   if (found == attempts.end()) {
+    // A suspended pooler can deliver the server's reply after the operator has discarded the write.
+    if (std::ranges::any_of(attempts, [&](const Attempt& each) { return records[each.record].discarded; })) return;
     world_.checkers.violate("A", fmt::format("the client of {} was told that it is committed, and {}", tag,
                                              attempts.empty() ? "no server has executed it" : "no server had said so"));
     return;

@@ -16,6 +16,7 @@ struct Record {
   enum class Kind : uint8_t { initdb, write, other, checkpoint, shutdown, end_of_recovery };
   Kind kind = Kind::other;
   bool acknowledged = false;  // a commit that a server reported as done
+  bool discarded = false;     // was acknowledged until Checkers::forget_writes()
   bool covered = false;       // acknowledged while sync mode was active: promise A covers it
   bool read = false;          // a client saw it before it was acknowledged
   uint8_t author = 0;         // member that wrote it
