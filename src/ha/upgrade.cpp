@@ -113,7 +113,8 @@ UpgradeDecision Upgrader::step(const UpgradeView& view) {
     case Stage::discarding: run_then_mark(UpgradeJob::discard, Stage::none, "deleting the data for a clone"); break;
     case Stage::installed:
       // Deleting files would prolong the wait of the clients.
-      if (view.record == nullptr || record().hold == Duration{} || (!record().on_new_version() && !reverting)) {
+      if (view.record == nullptr || record().hold == Duration{} || (!record().on_new_version() && !reverting) ||
+          has_wrong_version(view, self_)) {
         run_then_mark(UpgradeJob::clean, Stage::none, "deleting the old data directory");
         break;
       }
@@ -392,6 +393,8 @@ void Upgrader::stay_outdated() {
     roll_back();
   } else if (record().phase == UpgradePhase::reverted) {
     set_stage(Stage::none);
+  } else if (record().phase == UpgradePhase::finished && self_ == record().kept && known.phase != record().phase) {
+    set_stage(Stage::outdated);  // U6: a restored etcd must not resume a canceled rollback
   } else if (record().phase == UpgradePhase::finished || self_ != record().kept) {
     discard_for_clone();
   } else {
@@ -449,10 +452,13 @@ void Upgrader::confirm_stop() {
 
 void Upgrader::roll_back() {
   out_.state = fmt::format("rolling back to PostgreSQL {}", record().from);
-  if (self_ == record().kept && view_->system != record().old_system) {
+  const bool finished = view_->mark.stage == Stage::outdated && view_->mark.record.phase == UpgradePhase::finished;
+  if (self_ == record().kept && (finished || view_->system != record().old_system)) {
     out_.write = {record()};
     out_.write->record.phase = UpgradePhase::finished;
-    out_.write->record.error = fmt::format("the rollback was canceled because {} has lost the old data", self_);
+    out_.write->record.error = finished
+                                   ? "the rollback was canceled because the upgrade had already been finished"
+                                   : fmt::format("the rollback was canceled because {} has lost the old data", self_);
     return;
   }
   if (require(UpgradeJob::stop) == nullptr) return;

@@ -17,6 +17,10 @@ TEST(SimulatedUpgrade, IsSafeAndEnds) {
     EXPECT_TRUE(counts.contains(event)) << event;
 }
 
+TEST(SimulatedUpgrade, AMemberThatMissesTheNextUpgradeDeletesItsOldDirectory) {
+  EXPECT_EQ(run(97184).violation, "");
+}
+
 TEST(SimulatedUpgrade, IsDeterministic) {
   EXPECT_EQ(run(7, {}, true).trace, run(7, {}, true).trace);
 }
@@ -88,6 +92,20 @@ TEST_F(UpgradeRollback, WaitsForAPausedPrimary) {
   EXPECT_FALSE(run_member("c", Stage::outdated));
   run_member("a", Stage::installed);
   EXPECT_TRUE(run_member("c", Stage::outdated));
+}
+
+TEST_F(UpgradeRollback, IsCanceledAgainAfterARestoreOfEtcd) {
+  using Phase = model::Upgrade::Phase;
+  ha::UpgradeView view;
+  view.cluster = &cluster;
+  view.record = &record;
+  view.mark = {Stage::outdated, record};
+  view.system = "old";
+  record.phase = Phase::finished;
+  view.mark = ha::Upgrader("c").step(view).mark.value_or(view.mark);
+  record.phase = Phase::reverting;
+  const auto write = ha::Upgrader("c").step(view).write;
+  EXPECT_TRUE(write && write->record.phase == Phase::finished);
 }
 
 }  // namespace
