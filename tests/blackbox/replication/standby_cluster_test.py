@@ -108,6 +108,8 @@ def test_a_former_primary_hides_a_row_that_the_promotion_of_its_cluster_removes(
 
 def test_a_former_primary_that_leads_hides_its_row_until_the_remote_side_has_it(clusters):
     leader = demote_without_an_unacknowledged_row(clusters)
+    wait_until("a1 has published that it runs", 30, lambda: any(
+        member["name"] == "a1" and member["state"] in ("running", "streaming") for member in json.loads(http(clusters.url(leader, "cluster"))[1])["members"]))
     clusters.send(leader, "POST", "switchover", {"leader": leader, "candidate": "a1"})
     wait_until("the row reaches the previous leader", 90, lambda: clusters.content(leader) == ["1", "2"])
     stays("a1 rejects clients", 5, lambda: clusters.rejects_clients("a1"))
