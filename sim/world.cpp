@@ -259,11 +259,9 @@ bool World::waits_for_a_person() const {
   if (state.leader) return false;
   auto says = [](const Node& node, std::string_view text) { return node.shell && node.shell->state().find(text) != std::string::npos; };
   // etcd was restored to before the newest timeline, and every agent has been restarted since: who led on it, and with which
-  // sync set, is written nowhere. A member that is not a voter only waits for the others.
+  // sync set, is written nowhere.
   if (std::ranges::all_of(nodes_, [&](const auto& each) {
-        return each->pg.dir.kind != model::DataDir::present || says(*each, "timeline does not match the record in etcd") ||
-               (state.sync && state.sync->value.leader != each->name && !state.sync->value.standbys.contains(each->name) &&
-                says(*each, "waiting for the voters"));
+        return each->pg.dir.kind != model::DataDir::present || says(*each, "timeline does not match the record in etcd");
       })) {
     return etcd_replaced_at_ > 0;
   }
