@@ -2,6 +2,7 @@
 #include "ha/parts.h"
 #include "ha/step/keys.h"
 #include "ha/step/postgres.h"
+#include "ha/step/timelines.h"
 #include "ha/waits.h"
 
 namespace pgdba::ha {
@@ -120,6 +121,14 @@ void await_primary(Parts& parts, Step& step) {
   parts.health.stop_if_hung(step);
 }
 
+// A timeline that was streamed but has no local nonce yet is not a contradiction.
+bool timeline_contradicts_etcd(const Step& step) {
+  if (!step.running() || step.termless()) return false;
+  const uint32_t timeline = step.answers().timeline;
+  return !term_of(step, timeline) &&
+         (timeline_record(step, timeline) == nullptr || step.pg().timeline_nonces.contains(timeline));
+}
+
 // In a synchronous mode, on a member that was not the last leader.
 void join_election(Parts& parts, Step& step) {
   // A copy is made only while its member is not listed (W9). So a leader that has listed this one has confirmed the
@@ -135,6 +144,8 @@ void join_election(Parts& parts, Step& step) {
   const std::string& last = step.sync().leader;
   step.say(step.sync().standbys.empty() ? fmt::format("no leader: only {} can become the leader", last)
                                         : "no leader: waiting for the voters");
+  if (timeline_contradicts_etcd(step))
+    step.say("{}; the local timeline does not match the record in etcd", step.state());
   if (may_return) step.say("the leader key disappeared before its lease expired: waiting for {} to reacquire it", last);
   if (const Grantor& grantor = parts.leader_watch.grantor();
       grantor.timeout() > Duration{} && step.now < grantor.granted_until()) {
