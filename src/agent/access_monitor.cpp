@@ -220,19 +220,24 @@ Task<void> AccessMonitor::check_before_switchover() {
 // The checkpoint has written WAL, so a stalled stream shows even on an idle primary.
 Task<void> AccessMonitor::check_candidate_streams() {
   const model::ClusterView* cluster = node_.cluster();
-  if (cluster == nullptr || !cluster->failover || cluster->failover->value.leader.empty()) co_return;
-  const std::string wanted = cluster->failover->value.candidate;
+  if (cluster == nullptr) co_return;
+  if (!shutting_down_ && (!cluster->failover || cluster->failover->value.leader.empty())) co_return;
+  const std::string wanted = shutting_down_ ? "" : cluster->failover->value.candidate;
+  // A shutdown has less time, and only ranks the candidates by the result.
+  const Duration timeout = shutting_down_ ? kSwitchoverCheckTimeout : ha::waits::kCandidateCatchesUp;
   std::set<std::string> names;
   for (const auto& [name, member] : cluster->members) {
     if (wanted.empty() ? member.value.tags.may_lead() : name == wanted) names.insert(name);
   }
-  const auto stalled = co_await pg::find_stalled_standbys(local_.server(), names, ha::waits::kCandidateCatchesUp);
+  const auto stalled = co_await pg::find_stalled_standbys(local_.server(), names, timeout);
   if (!stalled) {  // the handover itself still waits for the candidate's WAL
     log::warning(kAccessLog, "could not check replication before the switchover: {}", stalled.error().text);
     co_return;
   }
-  for (const std::string& name : *stalled)
+  for (const std::string& name : *stalled) {
     obstacles_.try_emplace(name, "it is not receiving WAL; check its disk and the network");
+    if (shutting_down_) log::warning(kAccessLog, "{} is not receiving WAL and may lack the latest commits", name);
+  }
 }
 
 std::vector<std::string> AccessMonitor::problems() const {

@@ -28,6 +28,7 @@ class AccessMonitor {
 
   bool load_passwords();                                     // from the node's settings; true: one has changed
   Task<void> run(std::function<Task<void>()> before_check);  // until cancelled
+  void note_shutdown() { shutting_down_ = true; }
 
   void add_to(wire::PgdbaStatus& status) const;
   RotationFollower& rotation() { return rotation_; }
@@ -55,6 +56,7 @@ class AccessMonitor {
   net::PgConnection db_;
   net::Event wake_;
   net::Event checked_;
+  bool shutting_down_ = false;
   bool logins_due_ = true;
   BootTime logins_tested_at_{};  // when the last completed test began
   int peer_failures_ = 0;

@@ -237,6 +237,7 @@ void Agent::stop_requested() {
   auto shutdown = std::find_if(orders_.requests.begin(), orders_.requests.end(), [](const ha::Request& r) { return r.kind == ha::Request::Kind::shutdown; });
   if (shutdown == orders_.requests.end()) {
     log::info(kLog, "stopping on request");
+    access_.note_shutdown();
     orders_.requests.push_back({orders_.next_id++, ha::Request::Kind::shutdown, false});
   } else if (!shutdown->force) {
     log::info(kLog, "stopping on request, without waiting for clients");

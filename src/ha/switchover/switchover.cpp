@@ -28,6 +28,9 @@ static void request_checkpoint(Step& step, bool before_hand_over, const std::str
 }
 
 CandidateChoice::Result Switchover::choose(Step& step, const std::string& wanted) {
+  if (requests_.shutdown() && wanted.empty() && tenure_.checkpointed_for_stop()) {
+    if (auto unobstructed = choice_.choose(step, wanted, true); !unobstructed.name.empty()) return unobstructed;
+  }
   // A manual failover and the shutdown of the agent proceed despite obstacles.
   const bool planned = !requests_.shutdown() && step.keys().failover && !step.keys().failover->value.leader.empty();
   return choice_.choose(step, wanted, planned && tenure_.checkpointed_for_stop());

@@ -6,6 +6,8 @@
 //
 // Invariant (S3): for a requested switchover, the server is stopped only if the stop fits into the time that poolers
 // hold their clients. An agent cancels a record that a previous agent has published.
+//
+// Invariant: an agent that shuts down chooses a member with a known obstacle only if there is no other candidate.
 #pragma once
 
 #include <optional>

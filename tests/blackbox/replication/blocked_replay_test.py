@@ -109,6 +109,19 @@ def test_a_switchover_avoids_a_stalled_replica(clusters):
         clusters.wait_role("primary", "a3")
 
 
+def test_a_stopping_agent_avoids_a_stalled_replica(clusters):
+    clusters.create("a1", "a3")
+    clusters.site.agent("a2", scope="a", top={"tags": {"failover_priority": 5}})
+    clusters.replicates("a1", "a2", "a3")
+    current = "select count(*) from pg_stat_replication where flush_lsn = pg_current_wal_flush_lsn()"
+    wait_until("both replicas report no lag", 30, lambda: clusters.site.sql("a1", current) == ("2",))
+    with suspended(*clusters.site.sql("a2", "select pid from pg_stat_wal_receiver")):
+        clusters.site.agents["a1"].stop(40)
+        clusters.wait_role("primary", "a3")
+    clusters.site.said("a1", "a3 may take the lock")
+    clusters.site.said("a1", "a2 is not receiving WAL")
+
+
 def test_a_standby_leader_refuses_a_switchover_to_a_lagging_member(clusters):
     clusters.create("a1")
     clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))
