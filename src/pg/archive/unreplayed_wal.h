@@ -10,8 +10,8 @@
 
 namespace pgdba::pg {
 
-// Tries standby_cluster.restore_command for the next two segments and four timelines. Returns the first file that
-// exists, or an empty string.
+// Tries standby_cluster.restore_command for the current segment, the next two segments and four timelines. Returns
+// the first file that has not been replayed, or an empty string.
 Task<Result<std::string>> find_unreplayed_wal(Server& server, model::Position replayed, uint64_t segment_size);
 
 }  // namespace pgdba::pg

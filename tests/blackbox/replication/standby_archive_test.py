@@ -136,13 +136,17 @@ def wait_for_warning(clusters, name):
     wait_until(f"{name} warns", 30, lambda: "commits may be missing" in str(clusters.site.status(name)))
 
 
-@pytest.mark.parametrize("fault", ["damaged segment", "missing segment", "skipped timeline"])
+@pytest.mark.parametrize("fault", ["damaged segment", "damaged record", "missing segment", "skipped timeline"])
 def test_a_promotion_warns_of_wal_that_replay_cannot_reach(clusters, fault):
     write_and_archive = create_with_archive(clusters)
     copy = set_restore_command(clusters, "false")
     segment = write_and_archive()
     if fault == "damaged segment":
         segment.write_bytes(bytes(segment.stat().st_size))
+    elif fault == "damaged record":
+        with segment.open("r+b") as file:
+            file.seek(len(file.read().rstrip(b"\0")) - 40)  # the record before the switch
+            file.write(b"damaged")
     elif fault == "missing segment":
         write_and_archive()
         segment.unlink()
@@ -154,6 +158,17 @@ def test_a_promotion_warns_of_wal_that_replay_cannot_reach(clusters, fault):
     clusters.replicates("b1", "b2")
     clusters.site.agents["b1"].stop()
     wait_for_warning(clusters, "b2")
+
+
+def test_a_promotion_does_not_warn_if_the_archive_ends_within_a_record(clusters):
+    write_and_archive = create_with_archive(clusters)
+    copy = set_restore_command(clusters, "false")
+    clusters.write("a1")
+    clusters.site.sql("a1", "select pg_logical_emit_message(false, 'filler', repeat('x', 17000000))")
+    write_and_archive().unlink()
+    set_restore_command(clusters, copy)
+    assert "commits may be missing" not in promote(clusters, "b1")
+    assert clusters.content("b1") == ["1", "2"]
 
 
 def test_a_stalled_archive_does_not_block_a_server_that_starts(clusters):
