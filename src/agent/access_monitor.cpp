@@ -193,6 +193,10 @@ Task<void> AccessMonitor::retest_candidate_login(std::string name, std::string c
 }
 
 Task<void> AccessMonitor::check_before_switchover() {
+  if (shutting_down_) {  // a host that hangs would leave no time for check_candidate_streams()
+    obstacles_.clear();
+    co_return;
+  }
   const BootTime asked = loop_.now();
   const BootTime deadline = loop_.after(2 * kSwitchoverCheckTimeout);
   logins_due_ = true;

@@ -8,6 +8,7 @@ import time
 import psycopg
 import pytest
 
+from harness import processes
 from harness.waiting import wait_until
 
 STARTUP = "from pg_stat_activity where backend_type = 'startup'"
@@ -91,12 +92,16 @@ def test_a_switchover_prefers_the_replica_that_has_replayed_more(clusters):
         assert clusters.first_with_role("primary", "a2", "a3") == "a3"
 
 
-def test_a_switchover_avoids_a_stalled_replica(clusters):
+def create_with_preferred_replica(clusters):
     clusters.create("a1", "a3")
     clusters.site.agent("a2", scope="a", top={"tags": {"failover_priority": 5}})
     clusters.replicates("a1", "a2", "a3")
     current = "select count(*) from pg_stat_replication where flush_lsn = pg_current_wal_flush_lsn()"
     wait_until("both replicas report no lag", 30, lambda: clusters.site.sql("a1", current) == ("2",))
+
+
+def test_a_switchover_avoids_a_stalled_replica(clusters):
+    create_with_preferred_replica(clusters)
     started = clusters.site.sql("a1", "select pg_postmaster_start_time()")
     with suspended(*clusters.site.sql("a2", "select pid from pg_stat_wal_receiver")):
         with pytest.raises(AssertionError, match=": 412 "):
@@ -109,13 +114,16 @@ def test_a_switchover_avoids_a_stalled_replica(clusters):
         clusters.wait_role("primary", "a3")
 
 
-def test_a_stopping_agent_avoids_a_stalled_replica(clusters):
-    clusters.create("a1", "a3")
-    clusters.site.agent("a2", scope="a", top={"tags": {"failover_priority": 5}})
-    clusters.replicates("a1", "a2", "a3")
-    current = "select count(*) from pg_stat_replication where flush_lsn = pg_current_wal_flush_lsn()"
-    wait_until("both replicas report no lag", 30, lambda: clusters.site.sql("a1", current) == ("2",))
-    with suspended(*clusters.site.sql("a2", "select pid from pg_stat_wal_receiver")):
+@pytest.mark.parametrize("stalled", ["walreceiver", "host"])
+def test_a_stopping_agent_avoids_a_stalled_replica(clusters, stalled):
+    create_with_preferred_replica(clusters)
+    pids = list(clusters.site.sql("a2", "select pid from pg_stat_wal_receiver"))
+    if stalled == "host":
+        pids += [process.pid for process in processes.below(os.path.join(clusters.site.directory, "a2"))]
+    with contextlib.ExitStack() as stack:
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                stack.enter_context(suspended(pid))
         clusters.site.agents["a1"].stop(40)
         clusters.wait_role("primary", "a3")
     clusters.site.said("a1", "a3 may take the lock")
