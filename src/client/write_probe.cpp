@@ -61,6 +61,7 @@ struct WriteProbe::Impl {
   net::Loop loop;
   std::thread thread;
   int first_major = 0;
+  const BootTime started = os::boot_now();
   mutable std::mutex mutex;  // guards what follows
   int acknowledged = 0;
   std::optional<BootTime> last;
@@ -69,6 +70,7 @@ struct WriteProbe::Impl {
   void note(BootTime now) {
     std::lock_guard guard(mutex);
     if (last) longest = std::max(longest, now - *last);
+    else if (now - started > 1s) longest = now - started;  // longer than a login takes
     last = now;
     ++acknowledged;
   }

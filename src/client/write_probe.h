@@ -26,7 +26,7 @@ class WriteProbe {
 
   [[nodiscard]] int acknowledged() const;
   bool wait_acknowledged(int more, Duration patience) const;  // until so many more than now were acknowledged
-  // Between two acknowledged writes so far, or since the last one. nullopt: none was acknowledged.
+  // Between two acknowledged writes so far, before a late first one, or since the last one. nullopt: none was acknowledged.
   [[nodiscard]] std::optional<Duration> longest_gap() const;
 
   struct Impl;
