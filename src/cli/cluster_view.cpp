@@ -36,7 +36,7 @@ Table holders_table(const std::vector<ops::Holder>& holders) {
   if (several) header.emplace_back("SYSTEM ID");
   Table table(header);
   for (const ops::Holder& h : holders) {
-    const char* state = !h.running ? "missing" : h.lsn ? "ready" : "without data";
+    const char* state = !h.running ? "missing" : h.lsn ? "ready" : "no position";
     std::vector<Table::Cell> row = {{h.name},
                                     {state, h.ready() ? Tint::good : Tint::bad},
                                     {h.term ? fmt::format("{}", *h.term) : "?", Tint::none, true},
@@ -71,6 +71,8 @@ Done run_recover(CommandContext& context, const ops::RecoverOptions& options) {
   if (auto sure = terminal.confirm(fmt::format("Make {} the leader, {}?{}", leader.name, upto, cost)); !sure) {
     return tl::unexpected(sure.error());
   }
+  if (terminal.options().yes && !cost.empty())
+    terminal.say(fmt::format("{} will become the leader.{}", leader.name, cost));
   const auto after = ops::let_lead(action, leader, options.timeout_s);
   if (!after) return tl::unexpected(after.error());
   if (terminal.structured()) {
