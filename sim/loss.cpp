@@ -70,4 +70,23 @@ void Operator::look() {
   stuck_since_ = now;
 }
 
+void restore_outdated_etcd(World& world) {
+  if (!world.may_destroy_data()) return;
+  const int former = world.leader();
+  world.etcd.take_snapshot();
+  world.node(former).supervised = false;
+  world.node(former).shell->request(ha::Request::Kind::shutdown);
+  world.events.after(6s, [&world, former] {
+    if (world.healing()) return;
+    for (int member = 0; member < world.plan.members; ++member) {
+      Node& node = world.node(member);
+      node.power_off();
+      node.supervised = true;
+      world.events.after(member == former ? 5s : 200ms, [&node] { node.power_on(); });
+    }
+    world.etcd.restore();
+    world.etcd_replaced();
+  });
+}
+
 }  // namespace pgdba::sim

@@ -28,4 +28,7 @@ class Operator {
   Time stuck_since_{};
 };
 
+// D5: etcd is restored to before a switchover while all hosts are down. The former leader starts last.
+void restore_outdated_etcd(World& world);
+
 }  // namespace pgdba::sim

@@ -497,6 +497,7 @@ void play_scene(World& world, std::string_view rule, uint64_t dice) {
       {"q1", &Scene::q1}, {"q2", &Scene::q2}, {"q3", &Scene::q3}, {"q4", &Scene::q4}, {"q5", &Scene::q5}, {"q6", &Scene::q6}, {"q7", &Scene::q7},
       {"t1", &Scene::t1}, {"t2", &Scene::t2}, {"w15", &Scene::w15}, {kPatroniFocus, &Scene::migrate},
   };
+  if (rule == "d5") return restore_outdated_etcd(world);
   auto found = scenes.find(rule);
   if (found == scenes.end() || world.leader() < 0 || !world.settled()) return;
   // It goes on in events after this call: it lives as long as the world.

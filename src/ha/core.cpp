@@ -1,6 +1,7 @@
 // The order of one step: observe, renew the lock, fence, do what every state needs, and then the duty of the state.
 #include "ha/core.h"
 
+#include "ha/etcd/outdated_etcd.h"
 #include "ha/hooks/server_report.h"
 #include "ha/member/pause.h"
 #include "ha/parts.h"
@@ -41,7 +42,7 @@ Decision Core::Impl::decide(const View& view) {
   member_key.note_crashed_process(step);
   if (step.has_keys()) {
     observe_keys(*this, step);
-    disk.update(step, etcd.reset_at().has_value());
+    disk.update(step, etcd.reset_at() || etcd_lost_local_timeline(step, disk));
     handover.end_archiving_if_needed(step);
     observe_pause(step);
     extend_lock(step);

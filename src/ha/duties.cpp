@@ -1,8 +1,8 @@
 // Chooses the member's state, and calls the parts that carry out its duty. The first condition that holds decides.
+#include "ha/etcd/outdated_etcd.h"
 #include "ha/parts.h"
 #include "ha/step/keys.h"
 #include "ha/step/postgres.h"
-#include "ha/step/timelines.h"
 #include "ha/waits.h"
 
 namespace pgdba::ha {
@@ -40,6 +40,8 @@ Situation situation_without_lock(Parts& parts, const Step& step) {
   if (parts.forced_recovery.requested() && !step.keys().leader) return Situation::ordered_to_lead;
   if (parts.voter.frozen(step)) return Situation::frozen;
   if (parts.etcd.reset_at() && !other_leader) return Situation::etcd_replaced;
+  const bool discards_data = other_leader && parts.requests.reinitialization();
+  if (!discards_data && etcd_is_outdated(step, parts.disk)) return Situation::etcd_replaced;
   if (parts.standby_election.applies(step, parts.bootstrap.has_claim(step))) return Situation::standby_cluster;
   if (!step.keys().leader) return Situation::no_leader;
   return other_leader ? Situation::follows : Situation::returns;
@@ -73,6 +75,12 @@ void rest_in_pause(Parts& parts, Step& step) {
   } else if (!step.keys().leader) {
     parts.reacquisition.attempt_in_pause(step);
   }
+}
+
+void handle_replaced_etcd(Parts& parts, Step& step) {
+  const bool other_leader = step.keys().leader && step.leader_name() != step.self.name;
+  if (parts.etcd.reset_at() && !other_leader) return parts.key_restoration.restore(step);
+  await_forced_recovery(step, parts.disk, parts.server);
 }
 
 void adopt_lock_by_name(Parts& parts, Step& step) {
@@ -121,14 +129,6 @@ void await_primary(Parts& parts, Step& step) {
   parts.health.stop_if_hung(step);
 }
 
-// A timeline that was streamed but has no local nonce yet is not a contradiction.
-bool timeline_contradicts_etcd(const Step& step) {
-  if (!step.running() || step.termless()) return false;
-  const uint32_t timeline = step.answers().timeline;
-  return !term_of(step, timeline) &&
-         (timeline_record(step, timeline) == nullptr || step.pg().timeline_nonces.contains(timeline));
-}
-
 // In a synchronous mode, on a member that was not the last leader.
 void join_election(Parts& parts, Step& step) {
   // A copy is made only while its member is not listed (W9). So a leader that has listed this one has confirmed the
@@ -144,8 +144,6 @@ void join_election(Parts& parts, Step& step) {
   const std::string& last = step.sync().leader;
   step.say(step.sync().standbys.empty() ? fmt::format("no leader: only {} can become the leader", last)
                                         : "no leader: waiting for the voters");
-  if (timeline_contradicts_etcd(step))
-    step.say("{}; the local timeline does not match the record in etcd", step.state());
   if (may_return) step.say("the leader key disappeared before its lease expired: waiting for {} to reacquire it", last);
   if (const Grantor& grantor = parts.leader_watch.grantor();
       grantor.timeout() > Duration{} && step.now < grantor.granted_until()) {
@@ -246,7 +244,7 @@ void carry_out(Situation situation, Parts& parts, Step& step) {
     case Situation::frozen:
       if (const auto* promise = parts.voter.vote(step)) parts.quorum_election.take_over(step, *promise);
       return;
-    case Situation::etcd_replaced: return parts.key_restoration.restore(step);
+    case Situation::etcd_replaced: return handle_replaced_etcd(parts, step);
     case Situation::standby_cluster: parts.rejoin.stay_in_sync_set(); return parts.standby_election.compete(step);
     case Situation::no_leader: return find_leader(parts, step);
     case Situation::returns: return parts.former_leader.resume(step);

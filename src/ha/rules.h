@@ -86,6 +86,7 @@ struct StandbyClusterRules {
 struct RecoveryRules {
   bool d1_data_before_initdb = true;   // no new cluster while a member has data
   bool d2_all_members = true;          // who leads by what the disks hold has heard every member that any record names
+  bool d5_keep_lost_timeline = true;   // data on a timeline that a restored etcd lacks is kept
 };
 
 struct ReplicaLeaseRules {

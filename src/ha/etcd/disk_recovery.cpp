@@ -16,6 +16,7 @@
 #include "ha/member/local_server.h"
 #include "ha/step/keys.h"
 #include "ha/step/postgres.h"
+#include "ha/step/timelines.h"
 #include "ha/waits.h"
 
 namespace pgdba::ha {
@@ -199,7 +200,11 @@ void DiskRecovery::lead_with_local_data(Step& step, const std::string& why) {
   if (const auto& record = disk_.record(); record && record->system_id == step.pg().control->system_id) {
     for (const auto& [number, timeline] : record->timelines) {
       newest = std::max(newest, number);
-      if (keys.timelines.contains(number) || number + kTimelinesWritten <= record->timelines.rbegin()->first) continue;
+      // A leader under an outdated etcd may have used the number again (D5).
+      const bool reused = disk_.term_of_timeline(step, number) != 0 && !term_of(step, number);
+      if ((keys.timelines.contains(number) && !reused) ||
+          number + kTimelinesWritten <= record->timelines.rbegin()->first)
+        continue;
       txn.puts.emplace_back(timeline_key(number), timeline, 0);
     }
   }

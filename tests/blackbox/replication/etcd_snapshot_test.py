@@ -1,0 +1,109 @@
+"""etcd is restored from a snapshot that predates a promotion, while no agent is running (D5)."""
+import contextlib
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from harness.cluster import PROGRAM
+from harness.waiting import wait_until
+
+MISMATCH = "timeline does not match the record in etcd"
+
+
+@contextlib.contextmanager
+def lost_by_etcd(clusters, *members):
+    """Afterwards, the members are down and etcd has the keys that it had before."""
+    etcd, snapshot = clusters.site.etcd, os.path.join(clusters.site.directory, "snapshot.db")
+    etcd.ctl("snapshot", "save", snapshot)
+    yield
+    for name in members:
+        clusters.site.agents[name].kill()
+    for name in members:
+        clusters.kill(name)
+    etcd.stop()
+    arguments = etcd.members[0].arguments
+    options = {name: arguments[arguments.index(name) + 1]
+               for name in ("--name", "--data-dir", "--initial-cluster", "--initial-cluster-token", "--initial-advertise-peer-urls")}
+    owner = os.stat(options["--data-dir"]).st_uid
+    shutil.rmtree(options["--data-dir"])
+    etcd.ctl("snapshot", "restore", snapshot, *(f"{name}={value}" for name, value in options.items()))
+    subprocess.run(["chown", "-R", str(owner), options["--data-dir"]], check=True, timeout=30)
+    etcd.start()
+
+
+def pgdba(clusters, member, *arguments):
+    urls = ",".join(clusters.url(name, "") for name in clusters.site.agents if name[0] == member[0])
+    return subprocess.run([PROGRAM, *arguments, "--patroni-url", urls], text=True, timeout=120,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+
+
+def start_and_expect_mismatch(clusters, name):
+    clusters.site.agents[name].start()
+    wait_until(f"{name} reports the mismatch", 30, lambda: MISMATCH in clusters.site.status(name)["pgdba"]["situation"])
+    wait_until(f"{name} serves reads", 30, lambda: clusters.content(name))
+
+
+def recover(clusters, expected):
+    wait_until(f"recover would choose {expected}", 60,
+               lambda: f"would make {expected} the leader" in pgdba(clusters, expected, "cluster", "recover", "--dry-run").stdout)
+    done = pgdba(clusters, expected, "cluster", "recover", "--yes")
+    assert done.returncode == 0, done.stdout
+    clusters.wait_role("primary", expected)
+
+
+def outdate_etcd(clusters, mode):
+    """etcd names a1, which has row 1. a2 also has row 2."""
+    clusters.create("a1", "a2", synchronous_mode=mode)
+    clusters.replicates("a1", "a2")
+    if mode:
+        clusters.wait_role("quorum", "a2")
+    with lost_by_etcd(clusters, "a1", "a2"):
+        clusters.site.agents["a1"].stop(40)
+        clusters.wait_role("primary", "a2")
+        wait_until("a2 accepts clients", 30, lambda: clusters.content("a2"))
+        clusters.write("a2")
+
+
+@pytest.mark.parametrize("mode", ["quorum", False])
+def test_the_former_leader_does_not_resume_beside_newer_data(clusters, mode):
+    outdate_etcd(clusters, mode)
+    start_and_expect_mismatch(clusters, "a2")
+    start_and_expect_mismatch(clusters, "a1")
+    recover(clusters, "a2")
+    clusters.replicates("a2", "a1")
+    assert clusters.content("a1") == ["1", "2", "3"]
+
+
+@pytest.mark.parametrize("keep", [True, False])
+def test_newer_data_is_kept_until_the_operator_decides(clusters, keep):
+    outdate_etcd(clusters, "quorum")
+    clusters.site.agents["a1"].start()
+    clusters.wait_role("primary", "a1")
+    start_and_expect_mismatch(clusters, "a2")
+    wait_until("status reports the problem", 30, lambda: "! a2: etcd was restored from a snapshot" in pgdba(clusters, "a2", "status").stdout)
+    if keep:
+        clusters.site.agents["a1"].stop(40)
+        recover(clusters, "a2")
+        clusters.site.agents["a1"].start()
+        clusters.replicates("a2", "a1")
+    else:
+        done = pgdba(clusters, "a1", "cluster", "reinit", "a2", "--yes")
+        assert done.returncode == 0, done.stdout
+        clusters.replicates("a1", "a2")
+    assert clusters.content("a2") == (["1", "2", "3"] if keep else ["1", "3"])
+
+
+def test_a_promoted_standby_cluster_keeps_its_writes(clusters):
+    clusters.create("a1")
+    clusters.create("b1", standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", "b1")
+    with lost_by_etcd(clusters, "b1"):
+        clusters.configure("b1", standby_cluster=None)
+        clusters.wait_role("primary", "b1")
+        clusters.write("b1")
+    start_and_expect_mismatch(clusters, "b1")
+    clusters.configure("b1", standby_cluster=None)
+    recover(clusters, "b1")
+    assert clusters.content("b1") == ["1", "2"]
