@@ -117,9 +117,24 @@ class Etcd:
             member.kill()
 
 
+def remove_shared_memory(folder):
+    """A killed postmaster leaves its System V segment behind, and the kernel allows only 4096 of them."""
+    for directory, subdirectories, files in os.walk(folder):
+        if "PG_VERSION" not in files:
+            continue
+        subdirectories.clear()
+        with contextlib.suppress(OSError, IndexError, ValueError), open(os.path.join(directory, "postmaster.pid"), errors="replace") as file:
+            key, identifier = file.readlines()[6].split()
+            with open("/proc/sysvipc/shm") as segments:
+                unattached = [row[:2] for row in map(str.split, segments) if row[6] == "0"]
+            if [key, identifier] in unattached:
+                subprocess.run(["ipcrm", "-m", identifier], stderr=subprocess.DEVNULL, timeout=10)
+
+
 def kill_everything_below(folder, seconds=10):
     """The last resort of a fixture: no process of a test survives it."""
     for process in processes.below(str(folder)):
         process.send(signal.SIGCONT)
         process.kill()
     wait_until(f"no process below {folder}", seconds, lambda: not processes.below(str(folder)))
+    remove_shared_memory(folder)
