@@ -13,6 +13,7 @@
 #include "ha/election/acquisition.h"
 #include "ha/etcd/disk_record.h"
 #include "ha/etcd/etcd_tracker.h"
+#include "ha/etcd/outdated_etcd.h"
 #include "ha/member/local_server.h"
 #include "ha/step/keys.h"
 #include "ha/step/postgres.h"
@@ -44,6 +45,10 @@ static model::Position dated(const DataWord& report, const std::map<std::string,
 bool DiskRecovery::cluster_is_lost(const Step& step) const {
   return !step.keys().config && step.no_cluster() && !step.keys().term && !etcd_.reset_at() &&
          (step.stopped() || end_) && step.present();
+}
+
+bool DiskRecovery::promotion_is_lost(const Step& step) const {
+  return step.config().standby_cluster && has_newer_data_than_etcd(step, disk_);
 }
 
 DataWord DiskRecovery::own_report(const Step& step) const {

@@ -38,6 +38,8 @@ class DiskRecovery {
   // Whether etcd has lost the cluster. A pause that only the local copy of the configuration shows could then not be
   // ended.
   [[nodiscard]] bool cluster_is_lost(const Step& step) const;
+  // Whether etcd was restored to before the promotion of this standby cluster (D5).
+  [[nodiscard]] bool promotion_is_lost(const Step& step) const;
   // Maintains pgdba/data/NAME while etcd has no cluster. It needs no lease, and prevents initdb on other members (D1).
   void publish_report(Step& step);
   // Returns false if this member only waits for others.

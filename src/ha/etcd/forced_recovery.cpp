@@ -42,6 +42,10 @@ std::string ForcedRecovery::why_refused(const Step& step, const Request& request
     if (request_ == request.id && step.leader_name() == step.self.name) return {};
     return fmt::format("{} is the leader: there is nothing to recover", step.leader_name());
   }
+  if (recovery_.promotion_is_lost(step)) {
+    return "the cluster was promoted after the etcd snapshot was taken; to keep its writes, first run this command, "
+           "which will time out: pgdba cluster promote --timeout 5";
+  }
   if (last_primary_.responded_as_primary(step.now, step.budgets.ttl)) {
     return fmt::format("PostgreSQL on {} still runs as a primary: start its agent, or stop it and wait for ttl",
                        last_primary_.name());

@@ -12,16 +12,19 @@
 namespace pgdba::ha {
 
 static bool can_compare_timelines(const Step& step) {
-  return step.rules.d5_keep_lost_timeline && step.present() && !step.copying() && !step.no_cluster() &&
+  return step.rules.d5_keep_lost_timeline && step.rules.r1_unique_timelines && step.present() && !step.no_cluster() &&
          !step.of_another_cluster() && !step.termless() && !step.keys().timelines.empty();
 }
 
-// A recovery (D2, D3) writes `initialize` and the record of its new timeline in one transaction.
-static bool missed_recovery(const Step& step) {
+// A recovery (D2, D3) writes `initialize` and the record of its new timeline in one transaction. The disk record is not
+// updated while the local timeline is lost, so it shows whether that happened before or after the loss.
+static bool missed_recovery(const Step& step, const model::ClusterRecord& stored) {
   const auto& timelines = step.keys().timelines;
   const auto begun = std::find_if(timelines.rbegin(), timelines.rend(),
                                   [&](const auto& each) { return each.second.mod == step.keys().initialize->mod; });
-  return begun != timelines.rend() && !has_nonce(step, begun->first, begun->second.value.nonce);
+  if (begun == timelines.rend()) return false;
+  const auto known = stored.timelines.find(begun->first);
+  return known == stored.timelines.end() || known->second.nonce != begun->second.value.nonce;
 }
 
 // Empty if no member is ahead of etcd in both its term and its timeline.
@@ -43,24 +46,28 @@ bool etcd_lost_local_timeline(const Step& step, const DiskRecord& disk) {
   // Old records are not rewritten after a loss of etcd, and a record without a member is another cluster's (C2).
   if (timeline <= step.keys().timelines.begin()->first || stored->timelines.at(timeline).node.empty()) return false;
   const model::TimelineRecord* record = timeline_record(step, timeline);
-  if (record != nullptr && (record->node.empty() || has_nonce(step, timeline, record->nonce))) return false;
-  return !missed_recovery(step);
+  return record == nullptr || (!record->node.empty() && !has_nonce(step, timeline, record->nonce));
+}
+
+bool has_newer_data_than_etcd(const Step& step, const DiskRecord& disk) {
+  const auto& stored = disk.record();
+  return stored && etcd_lost_local_timeline(step, disk) && !missed_recovery(step, *stored);
 }
 
 bool etcd_is_outdated(const Step& step, const DiskRecord& disk) {
-  if (!can_compare_timelines(step) || step.is_primary()) return false;
+  if (!can_compare_timelines(step) || step.is_primary() || step.copying()) return false;
   const bool may_take_lock = !step.keys().leader || step.leader_name() == step.self.name;
-  return etcd_lost_local_timeline(step, disk) || (may_take_lock && !member_ahead_of_etcd(step).empty());
+  return has_newer_data_than_etcd(step, disk) || (may_take_lock && !member_ahead_of_etcd(step).empty());
 }
 
 void await_forced_recovery(Step& step, const DiskRecord& disk, const LocalServer& server) {
   step.observe(100ms);
-  if (!etcd_lost_local_timeline(step, disk)) {
+  if (!has_newer_data_than_etcd(step, disk)) {
     return server.start_standby(step, fmt::format("{} has newer data, whose timeline does not match the record in etcd",
                                                   member_ahead_of_etcd(step)));
   }
   server.start_standby(step, "the local timeline does not match the record in etcd");
-  std::string remedy = "start all members, then run: pgdba cluster recover";
+  std::string remedy = "start the members that were running before the restore, then run: pgdba cluster recover";
   if (step.keys().leader && step.leader_name() != step.self.name) {
     remedy = fmt::format(
         "to keep this data, stop {0} if it is a primary and run: pgdba cluster recover; to discard it, run: pgdba "

@@ -11,8 +11,10 @@ namespace pgdba::ha {
 class DiskRecord;
 class LocalServer;
 
-// Whether the local WAL ends on a timeline that etcd once recorded, and no recovery has abandoned that timeline.
+// Whether the local WAL ends on a timeline that etcd once recorded but no longer does.
 bool etcd_lost_local_timeline(const Step& step, const DiskRecord& disk);
+// The same, unless a recovery has since abandoned that timeline.
+bool has_newer_data_than_etcd(const Step& step, const DiskRecord& disk);
 // Whether this member must neither lead nor follow.
 bool etcd_is_outdated(const Step& step, const DiskRecord& disk);
 // Runs the server without an upstream, so that `pgdba cluster recover` can compare the members' positions.

@@ -104,6 +104,8 @@ def test_a_promoted_standby_cluster_keeps_its_writes(clusters):
         clusters.wait_role("primary", "b1")
         clusters.write("b1")
     start_and_expect_mismatch(clusters, "b1")
-    clusters.configure("b1", standby_cluster=None)
+    wait_until("recover is refused", 60, lambda: "promoted after the etcd snapshot" in pgdba(clusters, "b1", "cluster", "recover", "--yes").stdout)
+    done = pgdba(clusters, "b1", "cluster", "promote", "--timeout", "5", "--yes")
+    assert done.returncode == 4 and "the change is stored" in done.stdout, done.stdout
     recover(clusters, "b1")
     assert clusters.content("b1") == ["1", "2"]

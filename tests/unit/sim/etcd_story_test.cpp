@@ -1,4 +1,5 @@
 // What a cluster does when etcd is to blame.
+#include "sim/loss.h"
 #include "unit/sim/story.h"
 
 namespace pgdba::sim {
@@ -88,6 +89,20 @@ TEST(Story, without_etcd_nobody_reads_what_no_other_member_has) {
     wait 10s
     a: serves reads
   )");
+}
+
+// The timeline of the interrupted recovery is never begun, so no member has its nonce.
+TEST(Story, an_interrupted_recovery_does_not_excuse_a_later_restore_of_etcd) {
+  Story story;
+  World& world = story.world();
+  stop_all_without_etcd(world);
+  story.run("a: power back\nwait 3s");
+  world.node(0).shell->request(ha::Request::Kind::recover);
+  world.when([&] { return world.etcd.state().leader.has_value(); }, [&] { world.node(0).power_off(); }, 60s);
+  story.run("wait 60s\na: power back\nuntil a leads\nb: power back\nc: power back\nuntil settled\nwait 5s");
+  restore_outdated_etcd(world);
+  story.run("wait 40s");
+  EXPECT_TRUE(world.waits_for_a_person());
 }
 
 }  // namespace
