@@ -186,8 +186,8 @@ def test_down_keeps_the_data_and_down_v_removes_it(home):
     home.compose("down -v")
     assert not [name for name in docker("volume", "ls", "-q").split() if name.startswith("pgdba_")]
     # As the guide polls, from the first moment.
-    home.compose("up -d")
-    polled = home.sh('until curl -sf http://localhost:8008/health > /dev/null; do echo "…"; sleep 1; done; echo ready', seconds=60).out
+    loop = 'until curl -sf http://localhost:8008/health > /dev/null; do echo "…"; sleep 1; done; echo ready'
+    polled = home.sh(f"docker compose up -d >&2 & {loop}; wait $!", seconds=120).out
     assert polled.startswith("…") and polled.endswith("ready\n"), polled
     home.wait_healthy()
     assert home.sql("select to_regclass('kept_by_down') is null") == ("t",)
