@@ -213,6 +213,12 @@ void DiskRecovery::lead_with_local_data(Step& step, const std::string& why) {
       txn.puts.emplace_back(timeline_key(number), timeline, 0);
     }
   }
+  // If this member fails before its promotion, maximum_lag_on_failover must not count from a snapshot's position.
+  if (const Lsn end = known_local_wal(step).lsn; keys.status && keys.status->value.optime < end) {
+    auto status = keys.status->value;
+    status.optime = end;
+    txn.puts.push_back(put(KeyKind::status, status));
+  }
   Claim claim{"recovery", why, newest + 1};
   if (step.sync_wanted()) claim.sync = SyncState{step.self.name, 0, {}};
   acquisition_.acquire(step, std::move(txn), claim);

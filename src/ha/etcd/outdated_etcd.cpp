@@ -27,12 +27,11 @@ static bool missed_recovery(const Step& step, const model::ClusterRecord& stored
   return known == stored.timelines.end() || known->second.nonce != begun->second.value.nonce;
 }
 
-// Empty if no member is ahead of etcd in both its term and its timeline.
+// Empty if there is none. A higher timeline alone does not count, because a recovery may have abandoned it.
 static std::string member_ahead_of_etcd(const Step& step) {
   const uint32_t newest = step.keys().timelines.rbegin()->first;
   for (const auto& [name, member] : step.keys().members) {
-    if (name != step.self.name && member.value.term > step.current_term() && member.value.timeline > newest)
-      return name;
+    if (name != step.self.name && member.value.etcd_reset && member.value.timeline > newest) return name;
   }
   return {};
 }

@@ -23,6 +23,7 @@ class MemberKey {
     bool promoting = false;
     bool lacks_wal = false;
     bool leaves_sync_set = false;  // before the data is replaced (W9)
+    bool has_newer_data_than_etcd = false;
   };
 
   MemberKey(const EtcdTracker& etcd, const LeaderLock& lock, const Tenure& tenure, const Requests& requests)

@@ -105,5 +105,21 @@ TEST(Story, an_interrupted_recovery_does_not_excuse_a_later_restore_of_etcd) {
   EXPECT_TRUE(world.waits_for_a_person());
 }
 
+TEST(Story, timelines_that_a_recovery_abandoned_do_not_block_its_leader) {
+  Story story([](Plan& plan) { plan.writers = 0; });
+  World& world = story.world();
+  story.run("a: agent stopped\nuntil b leads\nwait 10s");
+  for (int round = 0; round < 4; ++round) story.run("cluster: switchover asked\nwait 10s");
+  const uint32_t abandoned = world.etcd.state().term->value.timeline;
+  stop_all_without_etcd(world);
+  world.node(0).supervised = true;
+  story.run("a: power back\nwait 3s");
+  world.node(0).shell->request(ha::Request::Kind::recover);
+  story.run("until a leads\nwait 2s\na: agent stopped\nwait 5s\nb: power back\nc: power back\nwait 5s");
+  ASSERT_LT(world.etcd.state().term->value.timeline, abandoned);
+  story.run("a: agent started\nwait 30s");
+  EXPECT_EQ(world.leader(), 0);
+}
+
 }  // namespace
 }  // namespace pgdba::sim
