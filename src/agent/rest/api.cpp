@@ -131,7 +131,7 @@ net::Response Api::read(const Call& call, Route route) const {
     }
     case Route::get_recovery: {
       if (node_.cluster() == nullptr) return render(bad_gateway("etcd has not been read yet"), call.json);
-      return json_response(recovery_json(*node_.cluster(), node_.dynamic()));
+      return json_response(recovery_json(*node_.cluster(), node_.dynamic(), members_before_reset(node_)));
     }
     case Route::metrics: return metrics();
     default: break;

@@ -1,7 +1,11 @@
 #include "agent/rest/recovery.h"
 
+#include <algorithm>
 #include <set>
+#include <utility>
 
+#include "agent/cluster_record.h"
+#include "agent/local_pg.h"
 #include "base/json_writer.h"
 #include "model/replica_lease.h"
 
@@ -44,8 +48,7 @@ void write_member(JsonWriter& w, const model::ClusterView& cluster, const std::s
 
 // The keys of failed members expire, and members report their data only while etcd has no cluster. The last leader or
 // its synchronous standby may have data that no other member has, so the operator must see that it is missing.
-std::set<std::string> all_names(const model::ClusterView& cluster) {
-  std::set<std::string> names;
+std::set<std::string> all_names(const model::ClusterView& cluster, std::set<std::string> names) {
   for (const auto& [name, member] : cluster.members) names.insert(name);
   for (const auto& [name, word] : cluster.data) {
     names.insert(name);
@@ -62,7 +65,15 @@ std::set<std::string> all_names(const model::ClusterView& cluster) {
 
 }  // namespace
 
-std::string recovery_json(const model::ClusterView& cluster, const model::DynamicConfig& config) {
+std::set<std::string> members_before_reset(const Node& node) {
+  if (std::ranges::none_of(node.cluster()->members, [](const auto& each) { return each.second.value.etcd_reset; }))
+    return {};
+  const auto record = read_cluster_record(pg_settings(node.settings()).layout).value_or(std::nullopt);
+  return record ? record->members : std::set<std::string>();
+}
+
+std::string recovery_json(const model::ClusterView& cluster, const model::DynamicConfig& config,
+                          std::set<std::string> recorded) {
   JsonWriter w;
   w.begin_object();
   if (cluster.leader) {
@@ -77,7 +88,7 @@ std::string recovery_json(const model::ClusterView& cluster, const model::Dynami
     w.boolean("replica_lease", true);
   if (config.failsafe_mode) w.boolean("failsafe_mode", true);
   w.key("members").begin_array();
-  for (const std::string& name : all_names(cluster)) write_member(w, cluster, name);
+  for (const std::string& name : all_names(cluster, std::move(recorded))) write_member(w, cluster, name);
   w.end_array().end_object();
   return w.take();
 }

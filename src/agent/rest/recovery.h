@@ -2,6 +2,7 @@
 // member with the data that it has (pgdba cluster recover). Patroni has no such endpoint.
 #pragma once
 
+#include <set>
 #include <string>
 
 #include "agent/rest/node.h"
@@ -13,7 +14,10 @@ namespace pgdba::agent::rest {
 // elsewhere, "members": [{"name", "running", "system_id", "term", "timeline", "lsn", "recorded", "may_lead"}, …]}.
 // Unknown is null. Members are all that any record names. "recorded", whether a member has a record of its cluster, is
 // there only for those that have said in etcd that they have data.
-std::string recovery_json(const model::ClusterView& cluster, const model::DynamicConfig& config);
+std::string recovery_json(const model::ClusterView& cluster, const model::DynamicConfig& config,
+                          std::set<std::string> recorded = {});
+// The members in the local disk record if etcd was wiped or restored, because its keys may not name the last leader.
+std::set<std::string> members_before_reset(const Node& node);
 Task<wire::RestAnswer> recover(Node& node);
 
 }  // namespace pgdba::agent::rest

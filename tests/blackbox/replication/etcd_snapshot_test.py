@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from harness.cluster import PROGRAM
+from harness.servers import http
 from harness.waiting import wait_until
 
 MISMATCH = "timeline does not match the record in etcd"
@@ -93,6 +94,18 @@ def test_newer_data_is_kept_until_the_operator_decides(clusters, keep):
         assert done.returncode == 0, done.stdout
         clusters.replicates("a1", "a2")
     assert clusters.content("a2") == (["1", "2", "3"] if keep else ["1", "3"])
+
+
+def test_recover_warns_of_a_missing_leader_that_etcd_does_not_name(clusters):
+    clusters.create("a1", "a2")
+    clusters.replicates("a1", "a2")
+    with lost_by_etcd(clusters, "a1", "a2"):
+        clusters.send("a1", "POST", "switchover", {"leader": "a1", "candidate": "a2"})
+        clusters.wait_role("primary", "a2")
+        clusters.replicates("a2", "a1")
+    start_and_expect_mismatch(clusters, "a1")
+    wait_until("the restored keys expire", 60, lambda: "a2" not in http(clusters.url("a1", "cluster"))[1])
+    wait_until("recover warns", 30, lambda: "only on a2 will be lost" in pgdba(clusters, "a1", "cluster", "recover", "--dry-run").stdout)
 
 
 def test_a_promoted_standby_cluster_keeps_its_writes(clusters):
