@@ -124,7 +124,7 @@ static WallTime archive_abandoned_at(const Step& step, const Claim& claim) {
 TermRecord Acquisition::term_for(const Step& step, const Claim& claim) const {
   const auto& current = step.keys().term;
   TermRecord term;
-  term.term = std::max(step.newest_term(), step.current_term()) + (claim.continues_term ? 0 : 1);
+  term.term = std::max(step.newest_term(), step.current_term()) + (claim.continues_term ? 0 : 1) + claim.skipped_terms;
   term.leader = step.self.name;
   term.from = current ? current->value.leader : "";
   term.cause = claim.cause;

@@ -187,7 +187,7 @@ bool DiskRecovery::recover(Step& step) {
   return false;
 }
 
-void DiskRecovery::lead_with_local_data(Step& step, const std::string& why) {
+void DiskRecovery::lead_with_local_data(Step& step, const std::string& why, model::Term skipped_terms) {
   if (!step.dcs_ready()) return;
   const model::ClusterView& keys = step.keys();
   Txn txn{
@@ -220,6 +220,7 @@ void DiskRecovery::lead_with_local_data(Step& step, const std::string& why) {
     txn.puts.push_back(put(KeyKind::status, status));
   }
   Claim claim{"recovery", why, newest + 1};
+  claim.skipped_terms = skipped_terms;
   if (step.sync_wanted()) claim.sync = SyncState{step.self.name, 0, {}};
   acquisition_.acquire(step, std::move(txn), claim);
 }

@@ -46,7 +46,7 @@ class DiskRecovery {
   bool recover(Step& step);
   // Recreates the keys from the disk record. `sync` has no standbys, because it is not known which of them have all
   // writes.
-  void lead_with_local_data(Step& step, const std::string& why);
+  void lead_with_local_data(Step& step, const std::string& why, model::Term skipped_terms = 0);
 
  private:
   struct Successor {

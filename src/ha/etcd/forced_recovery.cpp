@@ -15,6 +15,8 @@
 
 namespace pgdba::ha {
 
+constexpr model::Term kSkippedTerms = 1000;
+
 void ForcedRecovery::receive(Step& step, const Request& request) {
   if (lock_.is_owner(step)) {
     request_.reset();
@@ -66,7 +68,8 @@ void ForcedRecovery::lead(Step& step) {
   if (step.waits_until(free_at)) {
     step.say_more(": waiting for the previous lease to expire");
   } else if (step.actions.idle(Lane::local) && (!step.stopped() || step.pg().all_dead)) {
-    recovery_.lead_with_local_data(step, "requested by the operator");
+    const bool terms_are_lost = step.no_cluster() || etcd_.doubted(step);
+    recovery_.lead_with_local_data(step, "requested by the operator", terms_are_lost ? kSkippedTerms : 0);
   }
   waiting_for_ = step.state();
 }

@@ -1,6 +1,8 @@
 // `pgdba cluster recover`: the operator makes this member the leader, whatever data other members may have.
 //
 // Invariant (D3): the request is carried out only once no previous lock holder can still be running as a primary.
+//
+// Invariant: if etcd has lost its data, the new term outranks up to 1000 terms that only missing members know.
 #pragma once
 
 #include <optional>

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <iterator>
 #include <string>
 
 #include "ha/etcd/disk_record.h"
@@ -16,15 +17,15 @@ static bool can_compare_timelines(const Step& step) {
          !step.of_another_cluster() && !step.termless() && !step.keys().timelines.empty();
 }
 
-// A recovery (D2, D3) writes `initialize` and the record of its new timeline in one transaction. The disk record is not
-// updated while the local timeline is lost, so it shows whether that happened before or after the loss.
-static bool missed_recovery(const Step& step, const model::ClusterRecord& stored) {
+// A recovery (D2, D3) writes `initialize` and the record of its new timeline in one transaction. Data that has none of
+// the timelines since then was abandoned by that recovery.
+static bool missed_recovery(const Step& step) {
   const auto& timelines = step.keys().timelines;
   const auto begun = std::find_if(timelines.rbegin(), timelines.rend(),
                                   [&](const auto& each) { return each.second.mod == step.keys().initialize->mod; });
   if (begun == timelines.rend()) return false;
-  const auto known = stored.timelines.find(begun->first);
-  return known == stored.timelines.end() || known->second.nonce != begun->second.value.nonce;
+  return std::none_of(timelines.rbegin(), std::next(begun),
+                      [&](const auto& each) { return has_nonce(step, each.first, each.second.value.nonce); });
 }
 
 // Empty if there is none. A higher timeline alone does not count, because a recovery may have abandoned it.
@@ -36,7 +37,7 @@ static std::string member_ahead_of_etcd(const Step& step) {
   return {};
 }
 
-bool etcd_lost_local_timeline(const Step& step, const DiskRecord& disk) {
+static bool etcd_lost_local_timeline(const Step& step, const DiskRecord& disk) {
   const auto& stored = disk.record();
   if (!can_compare_timelines(step) || step.pg().timeline_starts.empty() || !stored) return false;
   const auto end = end_of_local_wal(step);
@@ -49,8 +50,7 @@ bool etcd_lost_local_timeline(const Step& step, const DiskRecord& disk) {
 }
 
 bool has_newer_data_than_etcd(const Step& step, const DiskRecord& disk) {
-  const auto& stored = disk.record();
-  return stored && etcd_lost_local_timeline(step, disk) && !missed_recovery(step, *stored);
+  return etcd_lost_local_timeline(step, disk) && !missed_recovery(step);
 }
 
 bool etcd_is_outdated(const Step& step, const DiskRecord& disk) {

@@ -11,9 +11,7 @@ namespace pgdba::ha {
 class DiskRecord;
 class LocalServer;
 
-// Whether the local WAL ends on a timeline that etcd once recorded but no longer does.
-bool etcd_lost_local_timeline(const Step& step, const DiskRecord& disk);
-// The same, unless a recovery has since abandoned that timeline.
+// Whether the local WAL ends on a timeline that etcd has lost, and that no recovery has abandoned.
 bool has_newer_data_than_etcd(const Step& step, const DiskRecord& disk);
 // Whether this member must neither lead nor follow.
 bool etcd_is_outdated(const Step& step, const DiskRecord& disk);

@@ -105,8 +105,8 @@ TEST(Story, an_interrupted_recovery_does_not_excuse_a_later_restore_of_etcd) {
   EXPECT_TRUE(world.waits_for_a_person());
 }
 
-TEST(Story, timelines_that_a_recovery_abandoned_do_not_block_its_leader) {
-  Story story([](Plan& plan) { plan.writers = 0; });
+// a is forced to lead while b and c, which have seen many more terms and timelines, are down.
+void recover_with_oldest_member(Story& story) {
   World& world = story.world();
   story.run("a: agent stopped\nuntil b leads\nwait 10s");
   for (int round = 0; round < 4; ++round) story.run("cluster: switchover asked\nwait 10s");
@@ -115,10 +115,23 @@ TEST(Story, timelines_that_a_recovery_abandoned_do_not_block_its_leader) {
   world.node(0).supervised = true;
   story.run("a: power back\nwait 3s");
   world.node(0).shell->request(ha::Request::Kind::recover);
-  story.run("until a leads\nwait 2s\na: agent stopped\nwait 5s\nb: power back\nc: power back\nwait 5s");
+  story.run("until a leads\nwait 2s");
   ASSERT_LT(world.etcd.state().term->value.timeline, abandoned);
-  story.run("a: agent started\nwait 30s");
-  EXPECT_EQ(world.leader(), 0);
+}
+
+TEST(Story, timelines_that_a_recovery_abandoned_do_not_block_its_leader) {
+  Story story([](Plan& plan) { plan.writers = 0; });
+  recover_with_oldest_member(story);
+  story.run("a: agent stopped\nwait 5s\nb: power back\nc: power back\nwait 5s\na: agent started\nwait 30s");
+  EXPECT_EQ(story.world().leader(), 0);
+}
+
+TEST(Story, members_with_abandoned_terms_rejoin_after_a_recovery) {
+  Story story([](Plan& plan) { plan.writers = 0; });
+  recover_with_oldest_member(story);
+  story.run("b: power back\nc: power back\nwait 60s");
+  EXPECT_TRUE(story.world().settled());
+  EXPECT_EQ(story.world().leader(), 0);
 }
 
 }  // namespace
