@@ -53,7 +53,7 @@ Done run_recover(CommandContext& context, const ops::RecoverOptions& options) {
   if (!begun) return tl::unexpected(begun.error());
   ops::ClusterAction& action = **begun;
   Terminal& terminal = context.terminal;
-  const auto told = ops::fetch_recovery(action);
+  const auto told = terminal.dry_run() ? ops::fetch_recovery(action) : ops::await_positions(action);
   if (!told) return tl::unexpected(told.error());
   const std::string leads = told->text("leader");
   if (!leads.empty()) return ops::nothing_to_recover(action, leads, options.leader);

@@ -5,6 +5,8 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "ops/action.h"
 #include "ops/recover_plan.h"
 
@@ -76,6 +78,22 @@ Outcome<wire::JsonValue> fetch_recovery(ClusterAction& action) {
                    action.status_command());
   }
   return *told;
+}
+
+Outcome<wire::JsonValue> await_positions(ClusterAction& action) {
+  auto report = fetch_recovery(action);
+  const auto complete = [&] {
+    return !report || !report->text("leader").empty() ||
+           std::ranges::none_of(read_holders(*report), [](const Holder& h) { return h.running && !h.lsn; });
+  };
+  if (complete()) return report;
+  action.progress().say("waiting for the running members to report their WAL positions");
+  const auto poll = [&](const auto&) {
+    report = fetch_recovery(action);
+    return complete();
+  };
+  (void)action.wait_until(poll, action.context.loop.after(5s));
+  return report;
 }
 
 }  // namespace pgdba::ops

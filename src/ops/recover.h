@@ -17,6 +17,8 @@ struct RecoverOptions {
 };
 // The steps of the command. The operator sees the WAL positions and confirms before let_lead().
 Outcome<wire::JsonValue> fetch_recovery(ClusterAction& action);
+// Like fetch_recovery(), but waits up to 5 s for members that have no position because PostgreSQL starts or stops.
+Outcome<wire::JsonValue> await_positions(ClusterAction& action);
 Done nothing_to_recover(const ClusterAction& action, const std::string& leader, const std::string& wanted);
 // Under the replica lease, a missing member may still be a primary although its keys have expired.
 // Returns what the operator has to confirm, or an empty string.
