@@ -1,4 +1,5 @@
 """Standby clusters (docs/standby-cluster.md). Members a1, a2 … form one cluster, and b1, b2 … another."""
+import contextlib
 import json
 import os
 import shutil
@@ -86,7 +87,8 @@ def demote_without_an_unacknowledged_row(clusters):
     os.kill(clusters.site.agents["a1"].pid, signal.SIGSTOP)
     clusters.configure("a2", standby_cluster={"host": "127.0.0.1", "port": ports.free_ports(1)[0]})
     for pid in (*walsenders, clusters.site.agents["a1"].pid):  # before anything can resume them
-        os.kill(int(pid), signal.SIGKILL)
+        with contextlib.suppress(ProcessLookupError):  # it can already have ended with its postmaster
+            os.kill(int(pid), signal.SIGKILL)
     clusters.kill("a1")
     leader = clusters.first_with_role("standby-leader", "a2", "a3")
     assert clusters.content(leader) == ["1"]
