@@ -42,7 +42,7 @@ Decision Core::Impl::decide(const View& view) {
   member_key.note_crashed_process(step);
   if (step.has_keys()) {
     observe_keys(*this, step);
-    disk.update(step, etcd.reset_at() || has_newer_data_than_etcd(step, disk));
+    disk.update(step, etcd.reset_at() || etcd_lost_local_timeline(step, disk));
     handover.end_archiving_if_needed(step);
     observe_pause(step);
     extend_lock(step);

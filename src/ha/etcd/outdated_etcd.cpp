@@ -37,7 +37,7 @@ static std::string member_ahead_of_etcd(const Step& step) {
   return {};
 }
 
-static bool etcd_lost_local_timeline(const Step& step, const DiskRecord& disk) {
+bool etcd_lost_local_timeline(const Step& step, const DiskRecord& disk) {
   const auto& stored = disk.record();
   if (!can_compare_timelines(step) || step.pg().timeline_starts.empty() || !stored) return false;
   const auto end = end_of_local_wal(step);

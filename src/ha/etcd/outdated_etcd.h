@@ -11,7 +11,9 @@ namespace pgdba::ha {
 class DiskRecord;
 class LocalServer;
 
-// Whether the local WAL ends on a timeline that etcd has lost, and that no recovery has abandoned.
+// Whether the local WAL ends on a timeline that etcd has lost. The disk record must then keep that timeline.
+bool etcd_lost_local_timeline(const Step& step, const DiskRecord& disk);
+// The same, unless a recovery has abandoned that timeline.
 bool has_newer_data_than_etcd(const Step& step, const DiskRecord& disk);
 // Whether this member must neither lead nor follow.
 bool etcd_is_outdated(const Step& step, const DiskRecord& disk);
