@@ -184,6 +184,8 @@ def test_secrets_stay_in_files_of_mode_0600(cluster):
         try:
             with open(f"/proc/{process.pid}/environ", "rb") as file:
                 environment = file.read().decode(errors="replace")
+        except ProcessLookupError:  # it is exiting and has already released its memory
+            continue
         except OSError:
             if process.alive():
                 raise

@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from harness.cluster import PROGRAM
+from harness.manual import manual
 from harness.servers import http
 from harness.waiting import wait_until
 
@@ -118,7 +119,7 @@ def test_a_promoted_standby_cluster_keeps_its_writes(clusters):
         clusters.write("b1")
     start_and_expect_mismatch(clusters, "b1")
     wait_until("recover is refused", 60, lambda: "promoted after the etcd snapshot" in pgdba(clusters, "b1", "cluster", "recover", "--yes").stdout)
-    done = pgdba(clusters, "b1", "cluster", "promote", "--timeout", "5", "--yes")
+    done = pgdba(clusters, "b1", *manual("pgdba cluster promote --timeout 5").split()[1:], "--yes")
     assert done.returncode == 4 and "the change is stored" in done.stdout, done.stdout
     recover(clusters, "b1")
     assert clusters.content("b1") == ["1", "2"]

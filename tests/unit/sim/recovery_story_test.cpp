@@ -49,9 +49,9 @@ TEST(RecoveryStory, an_empty_member_makes_no_database_beside_data) {
     b: told to lead
     until settled
     wait 1s
-    > b: writes initialize, leader, sync: requested by the operator, term 4
+    > b: writes initialize, leader, sync: requested by the operator, term 1004
     > b: answer 1 b is now the leader: the leader lock was acquired
-    > b: promote: leader of term 4
+    > b: promote: leader of term 1004
     > c: clone from b: the data directory is empty
     > c: start_pg as standby: following b
     > b: writes sync: commits wait for no standby -> 1 of (a)
