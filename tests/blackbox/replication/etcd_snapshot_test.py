@@ -1,6 +1,8 @@
 """etcd is restored from a snapshot that predates a promotion, while no agent is running (D5)."""
 import contextlib
+import json
 import os
+import pathlib
 import shutil
 import subprocess
 
@@ -117,6 +119,8 @@ def test_a_promoted_standby_cluster_keeps_its_writes(clusters):
         clusters.configure("b1", standby_cluster=None)
         clusters.wait_role("primary", "b1")
         clusters.write("b1")
+        record, term = pathlib.Path(clusters.site.data("b1") + ".pgdba", "cluster.json"), clusters.site.status("b1")["pgdba"]["term"]
+        wait_until("the promotion is recorded on disk", 30, lambda: json.loads(record.read_text())["term"] == term)
     start_and_expect_mismatch(clusters, "b1")
     wait_until("recover is refused", 60, lambda: "promoted after the etcd snapshot" in pgdba(clusters, "b1", "cluster", "recover", "--yes").stdout)
     done = pgdba(clusters, "b1", *manual("pgdba cluster promote --timeout 5").split()[1:], "--yes")
