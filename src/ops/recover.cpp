@@ -88,11 +88,12 @@ Outcome<wire::JsonValue> await_positions(ClusterAction& action) {
   };
   if (complete()) return report;
   action.progress().say("waiting for the running members to report their WAL positions");
-  const auto poll = [&](const auto&) {
+  const auto poll = [&](const Sight& current) {
+    action.before = current;  // a member that has just started may be chosen
     report = fetch_recovery(action);
     return complete();
   };
-  (void)action.wait_until(poll, action.context.loop.after(5s));
+  (void)action.wait_until(poll, action.context.loop.after(5s), 2s);
   return report;
 }
 
