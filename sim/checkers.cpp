@@ -24,6 +24,11 @@ void Checkers::forget_writes() {
   read_.clear();
 }
 
+void Checkers::forget_primary() {
+  newest_ = -1;
+  newest_term_ = -1;
+}
+
 void Checkers::on_primary(int member) {
   if (member >= world_.plan.members) return;
   if (world_.remote_site) world_.remote_site->on_primary(member);

@@ -59,6 +59,8 @@ class Checkers {
   void check_all(int member);
   // The operator has accepted the loss of these writes.
   void forget_writes();
+  // The operator has given up the newest primary. The next one may have a lower term, but must have all writes.
+  void forget_primary();
   void violate(std::string promise, std::string text);
 
   [[nodiscard]] const std::vector<RecordId>& unacknowledged() const { return unacknowledged_; }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "ha/etcd/histories.h"
 #include "world.h"
 
 namespace pgdba::sim {
@@ -60,6 +61,9 @@ void Operator::look() {
     const int member = world_.find(name);
     if (member < 0 || !word.value.position || !world_.node(member).shell) continue;
     if (world_.node(member).shell->state().find("pgdba cluster recover") == std::string::npos) return;
+    const auto timeline = word.value.timelines.find(word.value.position->timeline);
+    const bool forced = timeline != word.value.timelines.end() && timeline->second.forced;
+    if (forced && !ha::conflicting_members(word.value, state.data).empty()) continue;  // see give_up_forced_leader()
     if (best >= 0 && *word.value.position <= most) continue;
     best = member;
     most = *word.value.position;
@@ -87,6 +91,36 @@ void restore_outdated_etcd(World& world) {
     world.etcd.restore();
     world.etcd_replaced();
   });
+}
+
+static void continue_with_former_etcd(World& world, int given_up) {
+  world.node(given_up).power_off();
+  world.checkers.forget_primary();
+  world.etcd.restore();
+  world.etcd_replaced();
+  for (int member = 0; member < world.plan.members; ++member) {
+    if (member != given_up) world.node(member).power_on();
+  }
+  const auto lose_again = [&world] {
+    if (world.healing()) return;
+    stop_all_without_etcd(world);
+    for (int member = 0; member < world.plan.members; ++member) world.node(member).power_on();
+  };
+  world.when([&world, given_up] { return world.leader() >= 0 && world.leader() != given_up; },
+             [&world, lose_again] { world.events.after(3s, lose_again); }, 60s);
+}
+
+void give_up_forced_leader(World& world) {
+  if (!world.may_destroy_data()) return;
+  const int forced = world.leader();
+  Node& node = world.node(forced);
+  world.etcd.take_snapshot();
+  stop_all_without_etcd(world);
+  node.power_on();
+  world.when([&world] { return !world.etcd.state().data.empty(); },
+             [&node] { node.shell->request(ha::Request::Kind::recover); }, 60s);
+  world.when([&node] { return node.pg.is_primary(); }, [&world, forced] { continue_with_former_etcd(world, forced); },
+             60s);
 }
 
 }  // namespace pgdba::sim

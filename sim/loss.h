@@ -30,5 +30,8 @@ class Operator {
 
 // D5: etcd is restored to before a switchover while all hosts are down. The former leader starts last.
 void restore_outdated_etcd(World& world);
+// D6: a forced leader is given up before its first write, because the former etcd has returned. The other members
+// continue until etcd is lost again, and then all members start.
+void give_up_forced_leader(World& world);
 
 }  // namespace pgdba::sim

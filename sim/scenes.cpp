@@ -498,6 +498,7 @@ void play_scene(World& world, std::string_view rule, uint64_t dice) {
       {"t1", &Scene::t1}, {"t2", &Scene::t2}, {"w15", &Scene::w15}, {kPatroniFocus, &Scene::migrate},
   };
   if (rule == "d5") return restore_outdated_etcd(world);
+  if (rule == "d6") return give_up_forced_leader(world);
   auto found = scenes.find(rule);
   if (found == scenes.end() || world.leader() < 0 || !world.settled()) return;
   // It goes on in events after this call: it lives as long as the world.

@@ -42,7 +42,7 @@ Decision Core::Impl::decide(const View& view) {
   member_key.note_crashed_process(step);
   if (step.has_keys()) {
     observe_keys(*this, step);
-    disk.update(step, etcd.reset_at() || etcd_lost_local_timeline(step, disk));
+    disk.update(step, etcd.reset_at() || !lost_local_timeline(step, disk).empty());
     handover.end_archiving_if_needed(step);
     observe_pause(step);
     extend_lock(step);
@@ -82,7 +82,8 @@ bool Core::Impl::maintain(Step& step) {
   receive_requests(step);
   mixed.mark_term_as_ended(step);
   disk_recovery.publish_report(step);
-  member_key.publish(step, {promotion.in_progress(), !missing_wal.gone().empty(), rejoin.leaves_sync_set(), has_newer_data_than_etcd(step, disk)});
+  member_key.publish(step, {promotion.in_progress(), !missing_wal.gone().empty(), rejoin.leaves_sync_set(),
+                            has_newer_data_than_etcd(step, disk), lost_local_timeline(step, disk)});
   if (actions.exiting()) return false;
   if (!step.pg().bootstrap_failed.empty()) return true;
   server.mark_panic(step);

@@ -56,6 +56,7 @@ const std::vector<RuleName>& rule_names() {
       {"d1", &Rules::d1_data_before_initdb, "nobody runs initdb while a member has data"},
       {"d2", &Rules::d2_all_members, "by the disks leads who has heard every member that any record names"},
       {"d5", &Rules::d5_keep_lost_timeline, "data on a timeline that a restored etcd lacks is kept"},
+      {"d6", &Rules::d6_compare_histories, "the operator chooses between conflicting histories"},
       {"r3", &Rules::r3_rewind_past_fork, "WAL past the fork means rewind"},
       {"r5", &Rules::r5_relay_must_deliver, "a member follows the leader if its relay cannot deliver WAL"},
       {"r4", &Rules::r4_history_files, "a primary has a history file for each timeline before its own"},

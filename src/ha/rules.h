@@ -87,6 +87,7 @@ struct RecoveryRules {
   bool d1_data_before_initdb = true;   // no new cluster while a member has data
   bool d2_all_members = true;          // who leads by what the disks hold has heard every member that any record names
   bool d5_keep_lost_timeline = true;   // data on a timeline that a restored etcd lacks is kept
+  bool d6_compare_histories = true;    // the operator chooses between conflicting histories
 };
 
 struct ReplicaLeaseRules {

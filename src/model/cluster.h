@@ -105,6 +105,8 @@ struct Member {
   bool lacks_wal = false;
   // Ours: this member has seen that etcd was wiped or restored, and the leader has not rewritten `sync` since (W13).
   bool etcd_reset = false;
+  // The nonce of the timeline on which this member's WAL ends, if etcd has lost that timeline (D5).
+  std::string lost_timeline;
   // Ours: failure_timeout is set, and this member implements the replica lease.
   bool grants_lease = false;
   // Ours: the declared logical slots that this standby has.
@@ -179,6 +181,7 @@ struct TimelineRecord {
   // which leaves its parent there or later. 0: unknown.
   uint32_t parent = 0;
   Lsn begins{};
+  bool forced = false;  // by `pgdba cluster recover`
   bool operator==(const TimelineRecord&) const = default;
 };
 
@@ -259,6 +262,7 @@ struct DataWord {
   Term term = 0;
   std::string leader;
   std::set<std::string> members;
+  std::map<uint32_t, TimelineRecord> timelines;  // the latest ones; agents before 1.0 report none
   bool operator==(const DataWord&) const = default;
 };
 

@@ -51,6 +51,14 @@ tl::unexpected<Failure> refuse_to_guess(const std::vector<Holder>& holders, cons
                  commands.empty() ? "start the members that have data" : join(commands, "   or   "));
 }
 
+std::vector<std::string> ready_conflicts(const std::vector<Holder>& holders, const Holder& candidate) {
+  std::vector<std::string> names;
+  for (const Holder& h : holders) {
+    if (h.ready() && candidate.conflicts.contains(h.name)) names.push_back(h.name);
+  }
+  return names;
+}
+
 // The rule itself is in ha/etcd/disk_recovery.h; this is as much of it as the answer tells.
 bool leads_by_itself(const std::vector<Holder>& holders) {
   const bool dated = std::ranges::all_of(holders, [&](const Holder& h) {
@@ -59,7 +67,7 @@ bool leads_by_itself(const std::vector<Holder>& holders) {
   });
   if (!dated || !one_database(holders)) return false;
   const auto newest = newest_of_each(holders);
-  return !newest.empty() && newest.begin()->second->may_lead;
+  return !newest.empty() && newest.begin()->second->may_lead && newest.begin()->second->conflicts.empty();
 }
 
 }  // namespace
@@ -86,6 +94,11 @@ std::vector<Holder> read_holders(const wire::JsonValue& recovery) {
     holder.term = each["term"].as_integer();
     holder.timeline = each["timeline"].as_integer();
     if (auto lsn = parse_lsn(each.text("lsn"))) holder.lsn = *lsn;
+    if (const auto* conflicts = each["conflicts"].as_list()) {
+      for (const wire::JsonValue& name : *conflicts) {
+        if (const auto* text = name.as_text()) holder.conflicts.insert(*text);
+      }
+    }
     out.push_back(std::move(holder));
   }
   return out;
@@ -108,8 +121,13 @@ Outcome<const Holder*> choose_leader(const std::vector<Holder>& holders, const s
   for (const Holder& h : holders) {
     if (h.ready() && (best == nullptr || newer(holders, h, *best))) best = &h;
   }
-  if (best != nullptr) return best;
-  return give_up(Exit::refused, "no running member has data", "start the members that have data");
+  if (best == nullptr) return give_up(Exit::refused, "no running member has data", "start the members that have data");
+  const std::vector<std::string> others = ready_conflicts(holders, *best);
+  if (others.empty()) return best;
+  return give_up(Exit::refused,
+                 fmt::format("the history of {} conflicts with that of {}: either may have writes that the other lacks",
+                             best->name, join(others, ", ")),
+                 fmt::format("compare their data, then run: pgdba cluster recover{} --leader MEMBER", flag));
 }
 
 std::string possible_cost(const std::vector<Holder>& holders, const Holder& leader) {
@@ -117,7 +135,7 @@ std::string possible_cost(const std::vector<Holder>& holders, const Holder& lead
   for (const Holder& h : holders) {
     if (of_different_databases(h, leader)) {
       foreign.push_back(h.name);
-    } else if (!h.lsn) {
+    } else if (!h.lsn || leader.conflicts.contains(h.name)) {
       silent.push_back(h.name);
     } else if (*h.lsn != *leader.lsn && newer(holders, h, leader)) {
       ahead.push_back(h.name);

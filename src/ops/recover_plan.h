@@ -2,6 +2,7 @@
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -21,6 +22,7 @@ struct Holder {
   std::optional<int64_t> term;
   std::optional<int64_t> timeline;
   std::optional<Lsn> lsn;
+  std::set<std::string> conflicts;  // members with another history of the same database
   [[nodiscard]] bool ready() const { return running && lsn.has_value(); }
 };
 
@@ -28,8 +30,8 @@ std::vector<Holder> read_holders(const wire::JsonValue& recovery);
 
 bool one_database(const std::vector<Holder>& holders);  // no two system identifiers differ
 
-// The member `wanted`, else the one with the newest data. Data of different databases cannot be compared: then it is
-// refused without `wanted`. `flag` names the cluster in the commands to run next.
+// The member `wanted`, else the one with the newest data. Different databases and conflicting histories cannot be
+// ranked, and require `wanted`. `flag` names the cluster in the commands to run next.
 Outcome<const Holder*> choose_leader(const std::vector<Holder>& holders, const std::string& wanted,
                                      const std::string& flag);
 

@@ -81,6 +81,7 @@ Result<Member> parse_member(std::string_view text) {
   if (auto pid = integer_of(*object, "pgdba_crashed_pid")) m.crashed_pid = static_cast<int>(*pid);
   m.lacks_wal = true_of(*object, "pgdba_lacks_wal");
   m.etcd_reset = true_of(*object, "pgdba_etcd_reset");
+  m.lost_timeline = text_of(*object, "pgdba_lost_timeline").value_or("");
   if (const js::value* names = find(*object, "pgdba_logical_slots"); names && names->is_array()) {
     for (const js::value& name : names->get_array()) {
       if (name.is_string()) m.logical_slots.emplace(view(name.get_string()));
@@ -113,6 +114,7 @@ std::string format_member(const Member& m) {
   if (m.crashed_pid) w.integer("pgdba_crashed_pid", *m.crashed_pid);
   if (m.lacks_wal) w.boolean("pgdba_lacks_wal", true);
   if (m.etcd_reset) w.boolean("pgdba_etcd_reset", true);
+  if (!m.lost_timeline.empty()) w.text("pgdba_lost_timeline", m.lost_timeline);
   if (!m.logical_slots.empty()) {
     w.key("pgdba_logical_slots").begin_array();
     for (const std::string& name : m.logical_slots) w.text(name);

@@ -114,6 +114,7 @@ Result<model::TimelineRecord> parse_timeline(std::string_view text) {
     r.nonce = f.text("nonce");
     r.parent = f.timeline("parent");
     r.begins = f.lsn("begins").value_or(Lsn{});
+    r.forced = f.boolean("forced", false);
     return r;
   });
 }
@@ -122,6 +123,7 @@ std::string format_timeline(const model::TimelineRecord& r) {
   JsonWriter w;
   w.begin_object().integer("term", r.term).text("node", r.node).text("nonce", r.nonce);
   if (r.parent != 0) w.unsigned_integer("parent", r.parent).text("begins", format_lsn(r.begins));
+  if (r.forced) w.boolean("forced", true);
   w.end_object();
   return w.take();
 }

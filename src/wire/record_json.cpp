@@ -54,6 +54,31 @@ void write_names(JsonWriter& w, std::string_view name, const std::set<std::strin
   w.end_array();
 }
 
+using Timelines = std::map<uint32_t, model::TimelineRecord>;
+
+Timelines read_timelines(Fields& f) {
+  Timelines timelines;
+  if (const js::object* all = f.object("timelines")) {
+    for (const js::key_value_pair& each : *all) {
+      const std::string_view name(each.key().data(), each.key().size());
+      auto number = parse_int(name);
+      auto read = parse_timeline(to_json(each.value()));
+      if (!number || *number <= 0 || *number > UINT32_MAX || !read) {
+        f.wrong("timelines", fmt::format("{} cannot be read", name));
+        break;
+      }
+      timelines[static_cast<uint32_t>(*number)] = std::move(*read);
+    }
+  }
+  return timelines;
+}
+
+void write_timelines(JsonWriter& w, const Timelines& timelines) {
+  w.key("timelines").begin_object();
+  for (const auto& [number, each] : timelines) w.raw(fmt::format("{}", number), format_timeline(each));
+  w.end_object();
+}
+
 }  // namespace
 
 Result<model::DataWord> parse_data_word(std::string_view text) {
@@ -75,6 +100,7 @@ Result<model::DataWord> parse_data_word(std::string_view text) {
   word.term = f.integer("term");
   word.leader = f.text("leader");
   word.members = names(f, *object, "members");
+  word.timelines = read_timelines(f);
   return f.result(std::move(word));
 }
 
@@ -91,6 +117,7 @@ std::string format_data_word(const model::DataWord& word) {
   w.text("nonce", word.nonce).boolean("may_lead", word.may_lead).text("run_id", word.run_id);
   w.integer("term", word.term).text("leader", word.leader);
   write_names(w, "members", word.members);
+  if (!word.timelines.empty()) write_timelines(w, word.timelines);
   w.end_object();
   return w.take();
 }
@@ -106,18 +133,7 @@ Result<model::ClusterRecord> parse_cluster_record(std::string_view text) {
   record.term = f.integer("term");
   record.leader = f.text("leader");
   record.members = names(f, *object, "members");
-  if (const js::object* all = f.object("timelines")) {
-    for (const js::key_value_pair& each : *all) {
-      const std::string_view name(each.key().data(), each.key().size());
-      auto number = parse_int(name);
-      auto read = parse_timeline(to_json(each.value()));
-      if (!number || *number <= 0 || *number > UINT32_MAX || !read) {
-        f.wrong("timelines", fmt::format("{} cannot be read", name));
-        break;
-      }
-      record.timelines[static_cast<uint32_t>(*number)] = std::move(*read);
-    }
-  }
+  record.timelines = read_timelines(f);
   return f.result(std::move(record));
 }
 
@@ -126,9 +142,8 @@ std::string format_cluster_record(const model::ClusterRecord& record) {
   w.begin_object().integer("version", kVersion).text("system_id", fmt::format("{}", record.system_id));
   w.integer("term", record.term).text("leader", record.leader);
   write_names(w, "members", record.members);
-  w.key("timelines").begin_object();
-  for (const auto& [number, each] : record.timelines) w.raw(fmt::format("{}", number), format_timeline(each));
-  w.end_object().end_object();
+  write_timelines(w, record.timelines);
+  w.end_object();
   return w.take();
 }
 

@@ -7,6 +7,7 @@
 #include "agent/cluster_record.h"
 #include "agent/local_pg.h"
 #include "base/json_writer.h"
+#include "ha/etcd/histories.h"
 #include "model/replica_lease.h"
 
 namespace pgdba::agent::rest {
@@ -22,6 +23,18 @@ void write_position(JsonWriter& w, const model::Position& position) {
   w.unsigned_integer("timeline", position.timeline).text("lsn", format_lsn(position.lsn));
 }
 
+// D6. While etcd has a cluster there are no reports, and a lost timeline cannot be ranked against any other.
+std::set<std::string> conflicts_of(const model::ClusterView& cluster, const std::string& name) {
+  if (const auto report = cluster.data.find(name); report != cluster.data.end())
+    return ha::conflicting_members(report->second.value, cluster.data);
+  std::set<std::string> names;
+  const auto own = cluster.members.find(name);
+  for (const auto& [other, key] : cluster.members) {
+    if (own != cluster.members.end() && key.value.lost_timeline != own->second.value.lost_timeline) names.insert(other);
+  }
+  return names;
+}
+
 void write_member(JsonWriter& w, const model::ClusterView& cluster, const std::string& name) {
   auto member = cluster.members.find(name);
   auto word = cluster.data.find(name);
@@ -32,7 +45,7 @@ void write_member(JsonWriter& w, const model::ClusterView& cluster, const std::s
     w.null("system_id");
   }
   if (word != cluster.data.end() && word->second.value.position) {
-    write_position(w, *word->second.value.position);
+    write_position(w, ha::dated_position(word->second.value, cluster.data));
   } else if (word == cluster.data.end() && member != cluster.members.end() && member->second.value.xlog_location) {
     write_position(w, {0, member->second.value.timeline, *member->second.value.xlog_location});
   } else if (const auto promise = cluster.promises.find(name);
@@ -42,6 +55,11 @@ void write_member(JsonWriter& w, const model::ClusterView& cluster, const std::s
     w.null("term").null("timeline").null("lsn");
   }
   if (word != cluster.data.end()) w.boolean("recorded", !word->second.value.members.empty());
+  if (const auto conflicts = conflicts_of(cluster, name); !conflicts.empty()) {
+    w.key("conflicts").begin_array();
+    for (const std::string& other : conflicts) w.text(other);
+    w.end_array();
+  }
   const bool may_lead = member == cluster.members.end() || member->second.value.tags.may_lead();
   w.boolean("may_lead", may_lead).end_object();
 }

@@ -13,7 +13,8 @@ namespace pgdba::agent::rest {
 // {"leader": name or null, "cluster_known": whether etcd holds one, "standby_cluster": whether its primary is
 // elsewhere, "members": [{"name", "running", "system_id", "term", "timeline", "lsn", "recorded", "may_lead"}, …]}.
 // Unknown is null. Members are all that any record names. "recorded", whether a member has a record of its cluster, is
-// there only for those that have said in etcd that they have data.
+// there only for those that have said in etcd that they have data. "conflicts" lists the members whose positions
+// cannot be compared with this one (D6), if any.
 std::string recovery_json(const model::ClusterView& cluster, const model::DynamicConfig& config,
                           std::set<std::string> recorded = {});
 // The members in the local disk record if etcd was wiped or restored, because its keys may not name the last leader.

@@ -166,6 +166,7 @@ void Acquisition::acquire(Step& step, Txn txn, const Claim& claim) {
     if (step.rules.r1_unique_timelines) txn.compares.push_back(Compare{key, Compare::What::create, 0});
     model::TimelineRecord record{
         term.term, step.self.name, fmt::format("{}/{}", step.self.run_id, step.next_nonce()), 0, {}};
+    record.forced = claim.forced;
     if (const auto end = own_position(step)) {
       record.parent = end->timeline;
       record.begins = end->lsn;

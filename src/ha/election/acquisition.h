@@ -27,6 +27,7 @@ struct Claim {
   bool continues_term = false;                      // the same primary is still running
   const model::TermRecord* standby_term = nullptr;  // the timeline and positions of a standby term
   bool abandons_archive = false;
+  bool forced = false;  // by the operator (D3)
   model::Term skipped_terms = 0;
 };
 

@@ -52,6 +52,9 @@ void DiskRecord::update(Step& step, bool etcd_was_reset) {
   if (step.no_cluster() || etcd_was_reset || step.of_another_cluster()) return;
   const model::ClusterView& keys = step.keys();
   if ((compared_with_ == keys.revision && record_) || step.under_way<KeepRecord>() || step.now < retry_at_) return;
+  const bool promotes =
+      record_ && step.term_is_ours() && term_begins_timeline(step) && step.current_term() > record_->term;
+  if (!promotes && step.now < throttled_until_) return;
   const auto id = std::strtoull(keys.initialize->value.c_str(), nullptr, 10);
   model::ClusterRecord next;
   if (record_ && record_->system_id == id) next = *record_;
@@ -69,7 +72,7 @@ void DiskRecord::update(Step& step, bool etcd_was_reset) {
   for (const auto& [number, timeline] : keys.timelines) next.timelines[number] = timeline.value;
   compared_with_ = keys.revision;
   if (record_ == next) return;
-  retry_at_ = step.now + waits::kRetrySoon;
+  throttled_until_ = step.now + waits::kRetrySoon;
   step.emit(KeepRecord{std::move(next)}, "needed for recovery from etcd data loss");
 }
 

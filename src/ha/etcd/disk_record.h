@@ -32,6 +32,7 @@ class DiskRecord {
   std::optional<model::ClusterRecord> record_;
   model::Revision compared_with_ = 0;  // the revision of etcd that it agrees with
   BootTime retry_at_{};
+  BootTime throttled_until_{};  // does not delay the record of this member's promotion (D5)
 };
 
 }  // namespace pgdba::ha

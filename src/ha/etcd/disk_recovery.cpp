@@ -13,6 +13,7 @@
 #include "ha/election/acquisition.h"
 #include "ha/etcd/disk_record.h"
 #include "ha/etcd/etcd_tracker.h"
+#include "ha/etcd/histories.h"
 #include "ha/etcd/outdated_etcd.h"
 #include "ha/member/local_server.h"
 #include "ha/step/keys.h"
@@ -29,18 +30,7 @@ using model::KeyKind;
 using model::PgProcess;
 using model::SyncState;
 
-// A member that streamed its last timeline may not know the term in which it began. Another member does.
-static model::Position dated(const DataWord& report, const std::map<std::string, model::Keyed<DataWord>>& all) {
-  model::Position position = *report.position;
-  for (const auto& [name, key] : all) {
-    const DataWord& other = key.value;
-    if (position.term == 0 && other.position && other.position->timeline == position.timeline &&
-        other.nonce == report.nonce) {
-      position.term = other.position->term;
-    }
-  }
-  return position;
-}
+constexpr model::Term kSkippedTerms = 1000;
 
 bool DiskRecovery::cluster_is_lost(const Step& step) const {
   return !step.keys().config && step.no_cluster() && !step.keys().term && !etcd_.reset_at() &&
@@ -61,6 +51,8 @@ DataWord DiskRecovery::own_report(const Step& step) const {
     report.term = record->term;
     report.leader = record->leader;
     report.members = record->members;
+    report.timelines = record->timelines;
+    while (report.timelines.size() > kTimelinesWritten) report.timelines.erase(report.timelines.begin());
   }
   return report;
 }
@@ -134,7 +126,7 @@ DiskRecovery::Successor DiskRecovery::choose_successor(const Step& step) const {
       missing.push_back(name + " (without a record of its cluster)");
     } else if (!report->second.value.position) {
       missing.push_back(name + " (reading its position)");
-    } else if (const model::Position theirs = dated(report->second.value, reports); theirs.term == 0) {
+    } else if (const model::Position theirs = dated_position(report->second.value, reports); theirs.term == 0) {
       missing.push_back(fmt::format("{} (its timeline {} is not recorded)", name, theirs.timeline));
     } else if (!most || theirs > *most || (theirs == *most && rank(name) > rank(best))) {
       most = theirs;
@@ -151,6 +143,12 @@ DiskRecovery::Successor DiskRecovery::choose_successor(const Step& step) const {
     return {"", fmt::format("{}: all members must report their positions to determine the newest data; missing: {}. To "
                             "continue without them, run: pgdba cluster recover",
                             kLost, fmt::join(missing, ", "))};
+  }
+  if (const auto others = conflicting_members(reports.at(best).value, reports);
+      !others.empty() && step.rules.d6_compare_histories) {
+    return {"",
+            fmt::format("{}, and the history of {} conflicts with that of {}; to choose, run: pgdba cluster recover",
+                        kLost, best, fmt::join(others, ", "))};
   }
   if (!rank(best).first) {
     return {"", fmt::format("{}, and {}, which has the newest data, cannot be promoted (nofailover): remove the tag, "
@@ -179,7 +177,7 @@ bool DiskRecovery::recover(Step& step) {
   const auto mine = step.keys().data.find(step.self.name);
   if (successor.name == step.self.name && mine != step.keys().data.end() && mine->second.value == own_report(step)) {
     step.say(successor.why);
-    lead_with_local_data(step, "all members have reported their positions, and none is ahead");
+    lead_with_local_data(step, Cause::newest_data);
     return true;
   }
   if (step.stopped()) server_.start_standby(step, "no leader: serving reads only");
@@ -187,7 +185,7 @@ bool DiskRecovery::recover(Step& step) {
   return false;
 }
 
-void DiskRecovery::lead_with_local_data(Step& step, const std::string& why, model::Term skipped_terms) {
+void DiskRecovery::lead_with_local_data(Step& step, Cause cause) {
   if (!step.dcs_ready()) return;
   const model::ClusterView& keys = step.keys();
   Txn txn{
@@ -219,8 +217,12 @@ void DiskRecovery::lead_with_local_data(Step& step, const std::string& why, mode
     status.optime = end;
     txn.puts.push_back(put(KeyKind::status, status));
   }
-  Claim claim{"recovery", why, newest + 1};
-  claim.skipped_terms = skipped_terms;
+  Claim claim{"recovery", "all members have reported their positions, and none is ahead", newest + 1};
+  if (cause == Cause::forced) {
+    claim.reason = "requested by the operator";
+    claim.forced = true;
+    if (step.no_cluster() || etcd_.doubted(step)) claim.skipped_terms = kSkippedTerms;
+  }
   if (step.sync_wanted()) claim.sync = SyncState{step.self.name, 0, {}};
   acquisition_.acquire(step, std::move(txn), claim);
 }

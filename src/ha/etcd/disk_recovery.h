@@ -31,6 +31,8 @@ inline constexpr const char* kNotAlone =
 
 class DiskRecovery {
  public:
+  enum class Cause { newest_data, forced };
+
   DiskRecovery(const EtcdTracker& etcd, const DiskRecord& disk, LocalServer& server, const ExternalServer& external,
                Acquisition& acquisition)
       : etcd_(etcd), disk_(disk), server_(server), external_(external), acquisition_(acquisition) {}
@@ -46,7 +48,7 @@ class DiskRecovery {
   bool recover(Step& step);
   // Recreates the keys from the disk record. `sync` has no standbys, because it is not known which of them have all
   // writes.
-  void lead_with_local_data(Step& step, const std::string& why, model::Term skipped_terms = 0);
+  void lead_with_local_data(Step& step, Cause cause);
 
  private:
   struct Successor {

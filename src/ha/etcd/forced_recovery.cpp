@@ -15,8 +15,6 @@
 
 namespace pgdba::ha {
 
-constexpr model::Term kSkippedTerms = 1000;
-
 void ForcedRecovery::receive(Step& step, const Request& request) {
   if (lock_.is_owner(step)) {
     request_.reset();
@@ -68,8 +66,7 @@ void ForcedRecovery::lead(Step& step) {
   if (step.waits_until(free_at)) {
     step.say_more(": waiting for the previous lease to expire");
   } else if (step.actions.idle(Lane::local) && (!step.stopped() || step.pg().all_dead)) {
-    const bool terms_are_lost = step.no_cluster() || etcd_.doubted(step);
-    recovery_.lead_with_local_data(step, "requested by the operator", terms_are_lost ? kSkippedTerms : 0);
+    recovery_.lead_with_local_data(step, DiskRecovery::Cause::forced);
   }
   waiting_for_ = step.state();
 }

@@ -17,13 +17,14 @@ static bool can_compare_timelines(const Step& step) {
          !step.of_another_cluster() && !step.termless() && !step.keys().timelines.empty();
 }
 
-// A recovery (D2, D3) writes `initialize` and the record of its new timeline in one transaction. Data that has none of
-// the timelines since then was abandoned by that recovery.
-static bool missed_recovery(const Step& step) {
+// A forced recovery (D3) abandons the data of members that have neither seen its timeline nor followed a later one.
+static bool missed_recovery(const Step& step, const model::ClusterRecord& stored) {
   const auto& timelines = step.keys().timelines;
-  const auto begun = std::find_if(timelines.rbegin(), timelines.rend(),
-                                  [&](const auto& each) { return each.second.mod == step.keys().initialize->mod; });
+  const auto begun =
+      std::find_if(timelines.rbegin(), timelines.rend(), [](const auto& each) { return each.second.value.forced; });
   if (begun == timelines.rend()) return false;
+  const auto seen = stored.timelines.find(begun->first);
+  if (seen != stored.timelines.end() && seen->second == begun->second.value) return false;
   return std::none_of(timelines.rbegin(), std::next(begun),
                       [&](const auto& each) { return has_nonce(step, each.first, each.second.value.nonce); });
 }
@@ -37,20 +38,28 @@ static std::string member_ahead_of_etcd(const Step& step) {
   return {};
 }
 
-bool etcd_lost_local_timeline(const Step& step, const DiskRecord& disk) {
+// A demoted cluster replaces its own record if the remote primary has used the number (C2). A key that was created for
+// the remote timeline shows that etcd never had the local one.
+static bool replaced_by_remote(const Step& step, const model::Keyed<model::TimelineRecord>& key) {
+  return key.value.node.empty() && (key.mod != key.create || key.create <= step.keys().initialize->mod);
+}
+
+std::string lost_local_timeline(const Step& step, const DiskRecord& disk) {
   const auto& stored = disk.record();
-  if (!can_compare_timelines(step) || step.pg().timeline_starts.empty() || !stored) return false;
+  if (!can_compare_timelines(step) || step.pg().timeline_starts.empty() || !stored) return {};
   const auto end = end_of_local_wal(step);
   const uint32_t timeline = end ? end->timeline : step.pg().timeline_starts.rbegin()->first;
-  if (stored->system_id != step.pg().control->system_id || disk.term_of_timeline(step, timeline) == 0) return false;
+  if (stored->system_id != step.pg().control->system_id || disk.term_of_timeline(step, timeline) == 0) return {};
   // Old records are not rewritten after a loss of etcd, and a record without a member is another cluster's (C2).
-  if (timeline <= step.keys().timelines.begin()->first || stored->timelines.at(timeline).node.empty()) return false;
-  const model::TimelineRecord* record = timeline_record(step, timeline);
-  return record == nullptr || (!record->node.empty() && !has_nonce(step, timeline, record->nonce));
+  const model::TimelineRecord& local = stored->timelines.at(timeline);
+  if (timeline <= step.keys().timelines.begin()->first || local.node.empty()) return {};
+  const auto key = step.keys().timelines.find(timeline);
+  if (key == step.keys().timelines.end()) return local.nonce;
+  return key->second.value.nonce == local.nonce || replaced_by_remote(step, key->second) ? "" : local.nonce;
 }
 
 bool has_newer_data_than_etcd(const Step& step, const DiskRecord& disk) {
-  return etcd_lost_local_timeline(step, disk) && !missed_recovery(step);
+  return !lost_local_timeline(step, disk).empty() && !missed_recovery(step, *disk.record());
 }
 
 bool etcd_is_outdated(const Step& step, const DiskRecord& disk) {

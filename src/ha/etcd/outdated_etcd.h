@@ -4,6 +4,8 @@
 // A member that sees such a member does not take the lock.
 #pragma once
 
+#include <string>
+
 #include "ha/step/step.h"
 
 namespace pgdba::ha {
@@ -11,9 +13,10 @@ namespace pgdba::ha {
 class DiskRecord;
 class LocalServer;
 
-// Whether the local WAL ends on a timeline that etcd has lost. The disk record must then keep that timeline.
-bool etcd_lost_local_timeline(const Step& step, const DiskRecord& disk);
-// The same, unless a recovery has abandoned that timeline.
+// The nonce of the timeline on which the local WAL ends, if etcd has lost it; otherwise empty. The disk record must
+// keep that timeline.
+std::string lost_local_timeline(const Step& step, const DiskRecord& disk);
+// Whether there is such a timeline, and no forced recovery has abandoned it.
 bool has_newer_data_than_etcd(const Step& step, const DiskRecord& disk);
 // Whether this member must neither lead nor follow.
 bool etcd_is_outdated(const Step& step, const DiskRecord& disk);

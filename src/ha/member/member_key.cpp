@@ -120,6 +120,7 @@ model::Member MemberKey::current_value(const Step& step, const Progress& progres
   m.crashed_pid = step.now < crash_reported_until_ ? crashed_pid_ : 0;
   m.lacks_wal = progress.lacks_wal;
   m.etcd_reset = etcd_.reset_at() || progress.has_newer_data_than_etcd;
+  m.lost_timeline = progress.lost_timeline;
   // In strict mode, a former primary that shuts down stays a voter, as it does after a crash. It may have the only
   // other copy of the acknowledged writes, and its successor waits for a standby in either case.
   const bool former_primary = (pg.on_disk.term != 0 || pg.on_disk.gate_closed) && !step.is_standby();

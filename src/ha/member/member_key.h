@@ -24,6 +24,7 @@ class MemberKey {
     bool lacks_wal = false;
     bool leaves_sync_set = false;  // before the data is replaced (W9)
     bool has_newer_data_than_etcd = false;
+    std::string lost_timeline;
   };
 
   MemberKey(const EtcdTracker& etcd, const LeaderLock& lock, const Tenure& tenure, const Requests& requests)

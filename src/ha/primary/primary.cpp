@@ -29,6 +29,10 @@ void Primary::lead(Step& step) {
   sync_.warn(step);
   if (std::string obstacle = failover_obstacle(step.keys(), step.sync_wanted()); !obstacle.empty())
     step.report_problem(std::move(obstacle));
+  if (step.term_is_ours() && step.newest_term() > step.current_term())
+    step.report_problem(
+        "a member has seen a term that etcd has lost, so replicas cannot join; to begin a new term, stop and start "
+        "this agent");
   if (!step.pg().loaded) return step.observe(50ms);
   if (tenure_.note_postmaster(step)) sync_.note_restarted_primary();
   tenure_.set_crashed(false);
@@ -74,7 +78,7 @@ void Primary::apply_config(Step& step) {
 // This agent's own decisions count before what the files show.
 void Primary::decide_admission(Step& step, bool ready, PgConfig& want) {
   const bool safe = (sync_.wal_is_replicated(step, want.sync_names) || !step.rules.g4_gate) &&
-                    step.view.site == SiteStanding::current;
+                    step.view.site == SiteStanding::current && !step.under_way<KeepRecord>();  // D5
   const std::optional<std::string> starts = starts_.maintain(step);
   if (step.admits_clients() && step.pg().loaded->term == step.newest_term())
     want.gate_closed = false;  // by a previous agent

@@ -1,8 +1,6 @@
-"""etcd is restored from a snapshot that predates a promotion, while no agent is running (D5)."""
+"""etcd is restored from a snapshot that predates a promotion, while no agent is running (D5, D6)."""
 import contextlib
-import json
 import os
-import pathlib
 import shutil
 import subprocess
 
@@ -16,16 +14,29 @@ from harness.waiting import wait_until
 MISMATCH = "timeline does not match the record in etcd"
 
 
+def kill_together(clusters, *members):
+    for name in members:
+        clusters.site.agents[name].kill()
+    for name in members:
+        clusters.kill(name)
+
+
+def empty_etcd(clusters, *members):
+    kill_together(clusters, *members)
+    etcd = clusters.site.etcd
+    etcd.stop()
+    arguments = etcd.members[0].arguments
+    shutil.rmtree(arguments[arguments.index("--data-dir") + 1])
+    etcd.start()
+
+
 @contextlib.contextmanager
 def lost_by_etcd(clusters, *members):
     """Afterwards, the members are down and etcd has the keys that it had before."""
     etcd, snapshot = clusters.site.etcd, os.path.join(clusters.site.directory, "snapshot.db")
     etcd.ctl("snapshot", "save", snapshot)
     yield
-    for name in members:
-        clusters.site.agents[name].kill()
-    for name in members:
-        clusters.kill(name)
+    kill_together(clusters, *members)
     etcd.stop()
     arguments = etcd.members[0].arguments
     options = {name: arguments[arguments.index(name) + 1]
@@ -49,12 +60,28 @@ def start_and_expect_mismatch(clusters, name):
     wait_until(f"{name} serves reads", 30, lambda: clusters.content(name))
 
 
-def recover(clusters, expected):
+def recover(clusters, expected, *options):
     wait_until(f"recover would choose {expected}", 60,
-               lambda: f"would make {expected} the leader" in pgdba(clusters, expected, "cluster", "recover", "--dry-run").stdout)
-    done = pgdba(clusters, expected, "cluster", "recover", "--yes")
+               lambda: f"would make {expected} the leader" in pgdba(clusters, expected, "cluster", "recover", "--dry-run", *options).stdout)
+    done = pgdba(clusters, expected, "cluster", "recover", "--yes", *options)
     assert done.returncode == 0, done.stdout
     clusters.wait_role("primary", expected)
+
+
+def choose_between_histories(clusters, keep, discard):
+    wait_until("recover sees the conflict", 60, lambda: "conflicts with" in pgdba(clusters, keep, "cluster", "recover", "--dry-run").stdout)
+    refused = pgdba(clusters, keep, "cluster", "recover", "--yes")
+    assert refused.returncode == 3 and "--leader" in refused.stdout, refused.stdout
+    assert f"only on {discard} will be lost" in pgdba(clusters, keep, "cluster", "recover", "--dry-run", "--leader", keep).stdout
+    recover(clusters, keep, "--leader", keep)
+    clusters.replicates(keep, discard)
+
+
+def resume_and_write(clusters, name):
+    clusters.site.agents[name].start()
+    clusters.wait_role("primary", name)
+    wait_until(f"{name} accepts clients", 30, lambda: clusters.content(name))
+    clusters.write(name)
 
 
 def outdate_etcd(clusters, mode):
@@ -75,8 +102,7 @@ def test_the_former_leader_does_not_resume_beside_newer_data(clusters, mode):
     outdate_etcd(clusters, mode)
     start_and_expect_mismatch(clusters, "a2")
     start_and_expect_mismatch(clusters, "a1")
-    recover(clusters, "a2")
-    clusters.replicates("a2", "a1")
+    choose_between_histories(clusters, "a2", "a1")
     assert clusters.content("a1") == ["1", "2", "3"]
 
 
@@ -119,11 +145,61 @@ def test_a_promoted_standby_cluster_keeps_its_writes(clusters):
         clusters.configure("b1", standby_cluster=None)
         clusters.wait_role("primary", "b1")
         clusters.write("b1")
-        record, term = pathlib.Path(clusters.site.data("b1") + ".pgdba", "cluster.json"), clusters.site.status("b1")["pgdba"]["term"]
-        wait_until("the promotion is recorded on disk", 30, lambda: json.loads(record.read_text())["term"] == term)
     start_and_expect_mismatch(clusters, "b1")
     wait_until("recover is refused", 60, lambda: "promoted after the etcd snapshot" in pgdba(clusters, "b1", "cluster", "recover", "--yes").stdout)
     done = pgdba(clusters, "b1", *manual("pgdba cluster promote --timeout 5").split()[1:], "--yes")
     assert done.returncode == 4 and "the change is stored" in done.stdout, done.stdout
     recover(clusters, "b1")
     assert clusters.content("b1") == ["1", "2"]
+
+
+@pytest.mark.parametrize("forced", [False, True])
+def test_the_operator_chooses_between_two_histories_after_another_loss(clusters, forced):
+    if forced:
+        clusters.create("a1", "a2")
+        clusters.replicates("a1", "a2")
+        with lost_by_etcd(clusters, "a2"):
+            empty_etcd(clusters, "a1", "a2")
+            clusters.site.agents["a2"].start()
+            recover(clusters, "a2")
+            clusters.write("a2")
+    else:
+        outdate_etcd(clusters, False)
+    resume_and_write(clusters, "a1")
+    empty_etcd(clusters, "a1")
+    for name in ("a1", "a2"):
+        clusters.site.agents[name].start()
+    choose_between_histories(clusters, "a1", "a2")
+    assert clusters.content("a2") == ["1", "3", "4"]
+
+
+def test_rewriting_the_keys_does_not_discard_newer_data(clusters):
+    outdate_etcd(clusters, False)
+    resume_and_write(clusters, "a1")
+    term = clusters.site.status("a1")["pgdba"]["term"]
+    empty_etcd(clusters)
+    wait_until("a1 rewrites the keys", 60, lambda: clusters.site.status("a1")["pgdba"]["term"] > term)
+    start_and_expect_mismatch(clusters, "a2")
+    wait_until("status reports the problem", 30, lambda: "! a2: etcd was restored from a snapshot" in pgdba(clusters, "a2", "status").stdout)
+    assert clusters.content("a2") == ["1", "2"]
+
+
+def test_the_leader_reports_a_term_that_etcd_has_lost(clusters):
+    clusters.create("a1", "a2")
+    clusters.replicates("a1", "a2")
+    agents = clusters.site.agents
+    with lost_by_etcd(clusters, "a1", "a2"):
+        agents["a1"].stop(40)
+        for _ in range(2):
+            clusters.wait_role("primary", "a2")
+            agents["a2"].stop(40)
+            resume_and_write(clusters, "a2")
+    resume_and_write(clusters, "a1")
+    start_and_expect_mismatch(clusters, "a2")
+    wait_until("status reports the term", 30, lambda: "a term that etcd has lost" in pgdba(clusters, "a1", "status").stdout)
+    agents["a2"].stop(40)
+    shutil.rmtree(clusters.site.data("a2"))
+    agents["a1"].stop(40)
+    resume_and_write(clusters, "a1")
+    agents["a2"].start()
+    clusters.replicates("a1", "a2")

@@ -79,7 +79,8 @@ TEST(Accident, no_data_is_given_up_for_a_leader_that_has_lost_its_disk) {
     > a: start_pg as standby: following b
     > c: answer 1 reinitialized: clone finished
     > c: start_pg as standby: following b
-    > b: writes sync: commits wait for no standby -> 1 of (a,c)
+    > b: writes sync: commits wait for no standby -> 1 of (c)
+    > b: writes sync: commits wait for 1 of (c) -> 1 of (a,c)
     > c: clear_novote: confirmed by the leader
     wait 1s
     > a: clear_novote: confirmed by the leader
@@ -197,21 +198,21 @@ TEST(Accident, a_former_leader_with_nosync_has_a_vote) {
   story.on("loses its power when elected",
            when_elected([](World& world, int member) { world.node(member).power_off(); }));
   expect_story(story, R"(
-    c: loses its power when elected
+    b: loses its power when elected
     a: postmaster killed
     wait 20s
-    > a: writes switchover: PostgreSQL exited at LSN; c has all of its WAL
-    > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > b: write_freeze_record: a quorum of replicas cannot reach c
-    > a: write_freeze_record: a quorum of replicas cannot reach c
+    > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > c: write_freeze_record: a quorum of replicas cannot reach b
+    > a: write_freeze_record: a quorum of replicas cannot reach b
     > a: writes promise: streaming stopped at LSN on timeline 3
-    > b: writes promise: streaming stopped at LSN on timeline 3
+    > c: writes promise: streaming stopped at LSN on timeline 3
     > a: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 5
-    > b: clear_freeze_record: the election has finished
+    > c: clear_freeze_record: the election has finished
     > a: clear_freeze_record: this member is now the leader
     > a: start_pg as standby: preparing for promotion
     > a: promote: leader of term 5
-    > a: writes sync: commits wait for 1 of (b,c) -> 1 of (b)
+    > a: writes sync: commits wait for 1 of (b,c) -> 1 of (c)
   )");
   EXPECT_GE(story.world().leader(), 0);
 }

@@ -14,8 +14,6 @@ TEST(Story, the_leader_key_vanishes) {
     a: all leases end
     wait 2s
     > a: writes leader: the leader key has disappeared, and there has been no other leader since term 3
-    > a: writes sync: commits wait for 1 of (b,c) -> 1 of (c)
-    > a: writes sync: commits wait for 1 of (c) -> 1 of (b,c)
   )");
 }
 

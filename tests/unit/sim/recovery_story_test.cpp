@@ -28,8 +28,7 @@ TEST(RecoveryStory, who_has_the_newest_data_leads_when_all_have_told) {
     > b: start_pg as standby: no leader: serving reads only
     > a: writes initialize, leader, sync: all members have reported their positions, and none is ahead, term 4
     > a: promote: leader of term 4
-    > a: writes sync: commits wait for no standby -> 1 of (b)
-    > a: writes sync: commits wait for 1 of (b) -> 1 of (b,c)
+    > a: writes sync: commits wait for no standby -> 1 of (b,c)
   )");
 }
 
