@@ -96,6 +96,7 @@ Dynamic::Dynamic(net::Loop& loop, LocalPg& local, ClientAccess& access, const co
 void Dynamic::set(const model::DynamicConfig& config, std::string json, bool patroni_members) {
   wanted_ = config;
   json_ = std::move(json);
+  local_.server().set_dynamic_config(json_);
   patroni_members_ = patroni_members;
   in_force_ = wanted_;
   in_force_.timings = model::adjust(wanted_.timings, patroni_members);

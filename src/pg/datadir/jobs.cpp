@@ -19,6 +19,7 @@
 #include "pg/datadir/job_steps.h"
 #include "pg/datadir/marks.h"
 #include "pg/datadir/method_command.h"
+#include "pg/datadir/separate.h"
 #include "pg/datadir/source.h"
 #include "pg/datadir/transfer.h"
 #include "pg/wal/history.h"
@@ -139,7 +140,7 @@ Task<Result<void>> make_durable(Server& server, std::shared_ptr<os::FileSystem> 
 
 // The end of every job: nothing of the source's configuration counts here, and nothing can stream in or be written.
 Task<Result<void>> finish(Server& server, bool novote, BootTime deadline) {
-  std::function<Result<void>()> tidy = [layout = server.settings().layout, novote]() -> Result<void> {
+  std::function<Result<void>()> tidy = [layout = server.settings().layout, novote, dynamic = server.dynamic_config()]() -> Result<void> {
     for (const char* name : {"recovery.signal", "promote", "postmaster.opts"}) {
       if (auto removed = os::remove_durably(layout.in_data(name)); !removed) return removed;
     }
@@ -147,6 +148,10 @@ Task<Result<void>> finish(Server& server, bool novote, BootTime deadline) {
     if (novote) {
       if (auto put = mark_fresh_copy(layout); !put) return put;
       if (auto removed = clear_initdb(layout); !removed) return removed;
+    }
+    // The copy of a remote primary's file lacks standby_cluster, and would promote this cluster after a loss of etcd.
+    if (novote && !dynamic.empty()) {
+      if (auto put = os::write_durably(dynamic_config_file(layout), dynamic); !put) return put;
     }
     return remove_history_stubs(layout);
   };
@@ -428,6 +433,9 @@ Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progre
   if (auto ran = co_await run_transfer(server.loop(), transfer, deadline); !ran) co_return tl::unexpected(ran.error());
   std::function<Result<void>()> sign = [layout, own] { return sign_elsewhere(layout, *own); };
   if (auto done = co_await server.on_files(sign); !done) co_return done;
+  const History kept{answer->timeline, answer->ends};
+  const std::function<Result<void>()> prune = [layout, kept] { return remove_abandoned_segments(layout, kept); };
+  if (auto pruned = co_await server.on_files(prune); !pruned) co_return pruned;
   show(progress, "configuring");
   co_return co_await finish(server, true, deadline);
 }

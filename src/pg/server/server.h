@@ -62,6 +62,8 @@ class Server {
 
   Result<void> prepare();  // folders and programs; blocking, some 30 ms
   void set_inputs(FileInputs inputs) { inputs_ = std::move(inputs); }
+  // The contents of patroni.dynamic.json after a clone or rewind.
+  void set_dynamic_config(std::string json) { dynamic_config_ = std::move(json); }
   // Takes everything except the member's identity, paths, database and logins. For the next action.
   void set_options(Settings from);
   // Takes bin_dir, the database and libpq options, before the first action. Blocking. After an error, nothing has changed.
@@ -70,6 +72,7 @@ class Server {
   const Settings& settings() const { return settings_; }
   std::shared_ptr<KnownHistories> histories() const { return histories_; }  // a helper thread may outlive the server
   const FileInputs& inputs() const { return inputs_; }
+  [[nodiscard]] const std::string& dynamic_config() const { return dynamic_config_; }
   const Install& install() const { return install_; }
   Guard& guard() { return guard_; }
   net::Loop& loop() { return loop_; }
@@ -198,6 +201,7 @@ class Server {
   Settings settings_;
   std::shared_ptr<KnownHistories> histories_ = std::make_shared<KnownHistories>();
   FileInputs inputs_;
+  std::string dynamic_config_;
   Guard& guard_;
   Install install_;
   std::optional<std::map<std::string, std::string>> checked_;  // the parameters as given when they were last checked

@@ -9,6 +9,7 @@
 
 #include "base/text.h"
 #include "os/durable.h"
+#include "os/files.h"
 
 namespace pgdba::pg {
 
@@ -120,6 +121,20 @@ Result<void> remove_histories(const Layout& layout, const std::vector<uint32_t>&
     for (const std::string& path : {status + ".ready", status + ".done", history_path(layout, timeline)}) {
       if (auto removed = os::remove_durably(path); !removed) return removed;
     }
+  }
+  return {};
+}
+
+Result<void> remove_abandoned_segments(const Layout& layout, const History& kept) {
+  int error = 0;
+  const std::vector<std::string> names = os::list_folder(layout.in_data("pg_wal"), &error);
+  if (error != 0) return fail(Errc::unavailable, "could not list " + layout.in_data("pg_wal"));
+  for (const std::string& name : names) {
+    if (name.size() != 24 || name.find_first_not_of("0123456789ABCDEF") != std::string::npos) continue;
+    const auto timeline = static_cast<uint32_t>(std::stoul(name.substr(0, 8), nullptr, 16));
+    if (timeline == kept.timeline || kept.ends.contains(timeline) || os::target_exists(history_path(layout, timeline)))
+      continue;
+    if (auto removed = os::remove_durably(layout.in_data("pg_wal/" + name)); !removed) return removed;
   }
   return {};
 }

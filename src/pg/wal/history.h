@@ -43,5 +43,8 @@ Result<void> write_history_stubs(const Layout& layout, const std::vector<uint32_
 Result<void> remove_history_stubs(const Layout& layout);
 // Removes the files of these timelines, with their archive status.
 Result<void> remove_histories(const Layout& layout, const std::vector<uint32_t>& timelines);
+// Removes the segments of timelines that are neither in `kept` nor have a history file. pg_rewind can leave one, and
+// recovery would replay it if the source later used that timeline number.
+Result<void> remove_abandoned_segments(const Layout& layout, const History& kept);
 
 }  // namespace pgdba::pg
