@@ -27,6 +27,9 @@ bool Divergence::ends_before_fork(const Step& step) const {
     return false;
   const model::TimelineRecord* record = timeline_record(step, step.keys().term->value.timeline);
   if (record == nullptr || record->term != step.current_term() || record->node != step.leader_name()) return false;
+  // The mark of another timeline with this number must be replaced before any WAL arrives (C2).
+  const uint32_t timeline = step.keys().term->value.timeline;
+  if (step.pg().timeline_nonces.contains(timeline) && !has_nonce(step, timeline, record->nonce)) return false;
   if (leader->role == Role::primary && leader->term >= step.current_term() && !step.streams_from(step.leader_name()))
     return false;
   return record->parent != 0 && step.answers().wal_exhausted && step.answers().timeline == record->parent &&
