@@ -167,7 +167,9 @@ void Acquisition::acquire(Step& step, Txn txn, const Claim& claim) {
     model::TimelineRecord record{
         term.term, step.self.name, fmt::format("{}/{}", step.self.run_id, step.next_nonce()), 0, {}};
     record.forced = claim.forced;
-    if (const auto end = own_position(step)) {
+    // A forced recovery writes the record of the local timeline in the same transaction.
+    const bool recorded = claim.forced && disk_.term_of_timeline(step, known_local_wal(step).timeline) != 0;
+    if (const auto end = recorded ? end_of_local_wal(step) : own_position(step)) {
       record.parent = end->timeline;
       record.begins = end->lsn;
     }

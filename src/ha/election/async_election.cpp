@@ -11,6 +11,7 @@
 #include "ha/election/last_primary.h"
 #include "ha/election/leader_watch.h"
 #include "ha/etcd/etcd_tracker.h"
+#include "ha/etcd/outdated_etcd.h"
 #include "ha/lock/failsafe_consent.h"
 #include "ha/member/local_server.h"
 
@@ -32,6 +33,18 @@ static bool on_outdated_timeline(Step& step) {
   return true;
 }
 
+// D6: the operator may have rejected this member's history, whatever its position.
+static bool awaits_forced_leader(Step& step) {
+  const uint32_t forced = unfollowed_forced_timeline(step);
+  if (forced == 0 || !step.rules.d6_compare_histories) return false;
+  const std::string& chosen = step.keys().timelines.at(forced).value.node;
+  if (chosen == step.self.name) return false;
+  step.say(
+      "no leader: this member has not followed {0} since the forced recovery; start {0}, or run: pgdba cluster recover",
+      chosen);
+  return true;
+}
+
 void AsyncElection::compete(Step& step) {
   step.say("no leader: racing for the lock");
   step.observe(50ms);
@@ -48,7 +61,7 @@ void AsyncElection::compete(Step& step) {
   step.probe_all(300ms);
   if (!lock_has_expired(step) || may_run || request_.defers_to_candidate(step)) return;
   const bool requested = requested_candidate(step) == step.self.name;
-  if (!requested && on_outdated_timeline(step)) return;
+  if (!requested && (on_outdated_timeline(step) || awaits_forced_leader(step))) return;
   if (!requested && step.keys().status &&
       lag_bytes(step.keys().status->value.optime, step.answers().flush_lsn) > step.config().maximum_lag_on_failover) {
     return step.say("no leader: this member's replication lag is too high");
@@ -113,7 +126,7 @@ bool AsyncElection::is_best_member(Step& step, bool requested) const {
     if (!peer->may_lead || requested ||
         (missing_from_failsafe_key(step, name) && !missing_from_failsafe_key(step, step.self.name)))
       continue;
-    if (peer->timeline < step.answers().timeline) continue;
+    if (peer->timeline < step.answers().timeline || !member.value.lost_timeline.empty()) continue;
     if (peer->position > step.answers().flush_lsn) {
       step.say("no leader: {} is ahead", name);
       return false;

@@ -29,8 +29,9 @@ static bool supersedes(const DataWord& newer, const DataWord& older, const DataR
   if (old == nullptr || model::Position{old->term, older.position->timeline, {}} > end) return false;
   if (old->node.empty() || older.timelines.empty()) return true;
   for (const auto& [number, record] : newer.timelines) {
-    if (record.term <= old->term || record.term > end.term || find_timeline(older, number, record.nonce) != nullptr)
-      continue;
+    if (record.term <= old->term || record.term > end.term) continue;
+    if (record.parent == older.position->timeline && older.position->lsn <= record.begins) return true;  // a prefix
+    if (find_timeline(older, number, record.nonce) != nullptr) continue;
     // A member that has seen a term has also seen the timelines that were reserved until then.
     if (record.forced || record.term <= older.term) return false;
   }

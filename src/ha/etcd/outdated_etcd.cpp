@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
-#include <iterator>
 #include <string>
 
 #include "ha/etcd/disk_record.h"
@@ -17,16 +15,21 @@ static bool can_compare_timelines(const Step& step) {
          !step.of_another_cluster() && !step.termless() && !step.keys().timelines.empty();
 }
 
+uint32_t unfollowed_forced_timeline(const Step& step) {
+  uint32_t forced = 0;
+  for (const auto& [number, key] : step.keys().timelines) {
+    if (key.value.forced) forced = number;
+    if (forced != 0 && has_nonce(step, number, key.value.nonce)) forced = 0;
+  }
+  return forced;
+}
+
 // A forced recovery (D3) abandons the data of members that have neither seen its timeline nor followed a later one.
 static bool missed_recovery(const Step& step, const model::ClusterRecord& stored) {
-  const auto& timelines = step.keys().timelines;
-  const auto begun =
-      std::find_if(timelines.rbegin(), timelines.rend(), [](const auto& each) { return each.second.value.forced; });
-  if (begun == timelines.rend()) return false;
-  const auto seen = stored.timelines.find(begun->first);
-  if (seen != stored.timelines.end() && seen->second == begun->second.value) return false;
-  return std::none_of(timelines.rbegin(), std::next(begun),
-                      [&](const auto& each) { return has_nonce(step, each.first, each.second.value.nonce); });
+  const uint32_t forced = unfollowed_forced_timeline(step);
+  if (forced == 0) return false;
+  const auto seen = stored.timelines.find(forced);
+  return seen == stored.timelines.end() || seen->second != *timeline_record(step, forced);
 }
 
 // Empty if there is none. A higher timeline alone does not count, because a recovery may have abandoned it.
@@ -82,7 +85,8 @@ void await_forced_recovery(Step& step, const DiskRecord& disk, const LocalServer
         "cluster reinit {1}",
         step.leader_name(), step.self.name);
   }
-  step.report_problem("etcd was restored from a snapshot that is older than this member's data; " + remedy);
+  step.report_problem(
+      "etcd was restored from a snapshot that is older than this member's data, or recovered without it; " + remedy);
 }
 
 }  // namespace pgdba::ha

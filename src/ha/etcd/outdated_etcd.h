@@ -18,6 +18,8 @@ class LocalServer;
 std::string lost_local_timeline(const Step& step, const DiskRecord& disk);
 // Whether there is such a timeline, and no forced recovery has abandoned it.
 bool has_newer_data_than_etcd(const Step& step, const DiskRecord& disk);
+// The timeline of the last forced recovery, unless this member has followed it or a later one; otherwise 0.
+uint32_t unfollowed_forced_timeline(const Step& step);
 // Whether this member must neither lead nor follow.
 bool etcd_is_outdated(const Step& step, const DiskRecord& disk);
 // Runs the server without an upstream, so that `pgdba cluster recover` can compare the members' positions.

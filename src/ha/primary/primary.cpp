@@ -31,8 +31,8 @@ void Primary::lead(Step& step) {
     step.report_problem(std::move(obstacle));
   if (step.term_is_ours() && step.newest_term() > step.current_term())
     step.report_problem(
-        "a member has seen a term that etcd has lost, so replicas cannot join; to begin a new term, stop and start "
-        "this agent");
+        "a member has seen a term that etcd has lost, so replicas cannot join; stop the members that report a restored "
+        "etcd, then stop and start this agent");
   if (!step.pg().loaded) return step.observe(50ms);
   if (tenure_.note_postmaster(step)) sync_.note_restarted_primary();
   tenure_.set_crashed(false);

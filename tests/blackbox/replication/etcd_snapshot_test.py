@@ -1,11 +1,13 @@
 """etcd is restored from a snapshot that predates a promotion, while no agent is running (D5, D6)."""
 import contextlib
 import os
+import pathlib
 import shutil
 import subprocess
 
 import pytest
 
+from harness.agents import BIN
 from harness.cluster import PROGRAM
 from harness.manual import manual
 from harness.servers import http
@@ -203,3 +205,46 @@ def test_the_leader_reports_a_term_that_etcd_has_lost(clusters):
     resume_and_write(clusters, "a1")
     agents["a2"].start()
     clusters.replicates("a1", "a2")
+
+
+def test_a_rejected_history_is_not_elected_when_the_forced_leader_fails(clusters):
+    outdate_etcd(clusters, False)
+    resume_and_write(clusters, "a1")
+    empty_etcd(clusters, "a1")
+    clusters.site.agents["a2"].start()
+    recover(clusters, "a2")
+    clusters.kill("a2")
+    clusters.site.agents["a1"].start()
+    wait_until("a1 waits", 60, lambda: "has not followed a2" in clusters.site.status("a1")["pgdba"]["situation"])
+    resume_and_write(clusters, "a2")
+    clusters.replicates("a2", "a1")
+    assert clusters.content("a1") == ["1", "2", "4", "5"]
+
+
+def test_a_rewind_leaves_neither_the_remote_configuration_nor_abandoned_wal(clusters):
+    clusters.create("a1")
+    clusters.create("b1", standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", "b1")
+    clusters.configure("b1", standby_cluster=None)
+    clusters.wait_role("primary", "b1")
+    clusters.write("b1")
+    wait_until("a1 has stored its configuration", 30, pathlib.Path(clusters.site.data("a1"), "patroni.dynamic.json").exists)
+    clusters.configure("b1", standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", "b1")
+    clusters.kill("b1")
+    data = pathlib.Path(clusters.site.data("b1"))
+    assert "standby_cluster" in (data / "patroni.dynamic.json").read_text()
+    assert not list(data.glob("pg_wal/00000002*"))
+
+
+def test_a_pause_that_was_lost_with_etcd_names_the_remedy(clusters):
+    clusters.create("a1")
+    clusters.configure("a1", pause=True)
+    stored = pathlib.Path(clusters.site.data("a1"), "patroni.dynamic.json")
+    wait_until("the pause is stored", 30, lambda: "pause" in stored.read_text())
+    clusters.site.agents["a1"].stop(40)
+    empty_etcd(clusters)
+    clusters.site.agents["a1"].start()
+    wait_until("status reports the problem", 30, lambda: "lost its data during a pause" in pgdba(clusters, "a1", "status").stdout)
+    clusters.site.run(f"{BIN}/pg_ctl", "stop", "--no-wait", "-D", clusters.site.data("a1"))
+    clusters.wait_role("primary", "a1")

@@ -65,6 +65,15 @@ TEST(Histories, a_forced_recovery_supersedes_only_members_that_have_seen_it) {
   EXPECT_FALSE(conflict(seen(first(), "b", true), followed(first(), "b", true)));
 }
 
+TEST(Histories, wal_that_ends_before_the_fork_does_not_conflict) {
+  DataWord forced = followed(first(), "b", true);
+  forced.timelines[2].parent = 1;
+  forced.timelines[2].begins = Lsn{100};
+  EXPECT_FALSE(conflict(first(), forced));
+  forced.timelines[2].begins = Lsn{99};
+  EXPECT_TRUE(conflict(first(), forced));
+}
+
 TEST(Histories, a_replica_that_is_ahead_of_its_record_uses_that_of_its_leader) {
   DataReports all;
   DataWord replica = all["b"].value = followed(first(), "b");
