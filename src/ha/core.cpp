@@ -83,7 +83,7 @@ bool Core::Impl::maintain(Step& step) {
   mixed.mark_term_as_ended(step);
   disk_recovery.publish_report(step);
   member_key.publish(step, {promotion.in_progress(), !missing_wal.gone().empty(), rejoin.leaves_sync_set(),
-                            has_newer_data_than_etcd(step, disk), lost_local_timeline(step, disk)});
+                            has_newer_data_than_etcd(step, disk), lost_or_rejected_timeline(step, disk)});
   if (actions.exiting()) return false;
   if (!step.pg().bootstrap_failed.empty()) return true;
   server.mark_panic(step);

@@ -105,7 +105,7 @@ struct Member {
   bool lacks_wal = false;
   // Ours: this member has seen that etcd was wiped or restored, and the leader has not rewritten `sync` since (W13).
   bool etcd_reset = false;
-  // The nonce of the timeline on which this member's WAL ends, if etcd has lost that timeline (D5).
+  // The nonce of this member's timeline, if etcd has lost it (D5) or a forced recovery may have rejected it (D6).
   std::string lost_timeline;
   // Ours: failure_timeout is set, and this member implements the replica lease.
   bool grants_lease = false;

@@ -35,10 +35,8 @@ static bool on_outdated_timeline(Step& step) {
 
 // D6: the operator may have rejected this member's history, whatever its position.
 static bool awaits_forced_leader(Step& step) {
-  const uint32_t forced = unfollowed_forced_timeline(step);
-  if (forced == 0 || !step.rules.d6_compare_histories) return false;
-  const std::string& chosen = step.keys().timelines.at(forced).value.node;
-  if (chosen == step.self.name) return false;
+  const std::string chosen = awaited_forced_leader(step);
+  if (chosen.empty()) return false;
   step.say(
       "no leader: this member has not followed {0} since the forced recovery; start {0}, or run: pgdba cluster recover",
       chosen);

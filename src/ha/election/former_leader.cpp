@@ -105,7 +105,8 @@ bool FormerLeader::voters_have_no_more(Step& step, const model::Position& end, b
   std::set<std::string> others;
   if (step.sync_active()) others = step.sync().standbys;
   for (const auto& [name, member] : step.keys().members) {
-    if (name != step.self.name) others.insert(name);
+    const bool rejected = !member.value.lost_timeline.empty() && !member.value.etcd_reset;  // D6
+    if (name != step.self.name && !rejected) others.insert(name);
   }
   int confirmations = 0;
   for (const std::string& name : others) {

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <string>
 
 #include "ha/etcd/disk_record.h"
@@ -15,13 +16,26 @@ static bool can_compare_timelines(const Step& step) {
          !step.of_another_cluster() && !step.termless() && !step.keys().timelines.empty();
 }
 
-uint32_t unfollowed_forced_timeline(const Step& step) {
-  uint32_t forced = 0;
-  for (const auto& [number, key] : step.keys().timelines) {
-    if (key.value.forced) forced = number;
-    if (forced != 0 && has_nonce(step, number, key.value.nonce)) forced = 0;
-  }
-  return forced;
+// The timeline of the last forced recovery, unless this member has followed it or one of a later term; otherwise 0.
+static uint32_t unfollowed_forced_timeline(const Step& step) {
+  const auto& timelines = step.keys().timelines;
+  const auto forced =
+      std::find_if(timelines.rbegin(), timelines.rend(), [](const auto& each) { return each.second.value.forced; });
+  if (forced == timelines.rend()) return 0;
+  const auto followed = [&](const auto& each) {
+    const model::TimelineRecord& record = each.second.value;
+    return record.term >= forced->second.value.term && has_nonce(step, each.first, record.nonce);
+  };
+  return std::ranges::any_of(timelines, followed) ? 0 : forced->first;
+}
+
+std::string awaited_forced_leader(const Step& step) {
+  const uint32_t timeline = unfollowed_forced_timeline(step);
+  if (timeline == 0 || !step.present() || !step.rules.d6_compare_histories) return {};
+  const model::TimelineRecord& forced = step.keys().timelines.at(timeline).value;
+  const auto own = own_position(step);
+  const bool same_wal = own && own->timeline == forced.parent && own->lsn == forced.begins;
+  return same_wal || forced.node == step.self.name ? "" : forced.node;
 }
 
 // A forced recovery (D3) abandons the data of members that have neither seen its timeline nor followed a later one.
@@ -59,6 +73,11 @@ std::string lost_local_timeline(const Step& step, const DiskRecord& disk) {
   const auto key = step.keys().timelines.find(timeline);
   if (key == step.keys().timelines.end()) return local.nonce;
   return key->second.value.nonce == local.nonce || replaced_by_remote(step, key->second) ? "" : local.nonce;
+}
+
+std::string lost_or_rejected_timeline(const Step& step, const DiskRecord& disk) {
+  if (awaited_forced_leader(step).empty()) return lost_local_timeline(step, disk);
+  return local_mark(step, known_local_wal(step).timeline);
 }
 
 bool has_newer_data_than_etcd(const Step& step, const DiskRecord& disk) {

@@ -2,6 +2,8 @@
 //
 // Invariant (D5): a member whose WAL ends on a timeline that etcd has lost keeps its data until the operator decides.
 // A member that sees such a member does not take the lock.
+//
+// Invariant (D6): a member whose history a forced recovery may have rejected becomes the leader only on request.
 #pragma once
 
 #include <string>
@@ -18,8 +20,10 @@ class LocalServer;
 std::string lost_local_timeline(const Step& step, const DiskRecord& disk);
 // Whether there is such a timeline, and no forced recovery has abandoned it.
 bool has_newer_data_than_etcd(const Step& step, const DiskRecord& disk);
-// The timeline of the last forced recovery, unless this member has followed it or a later one; otherwise 0.
-uint32_t unfollowed_forced_timeline(const Step& step);
+// The leader of the last forced recovery, if this member has different WAL and has not followed it; otherwise empty.
+std::string awaited_forced_leader(const Step& step);
+// For the member key: identifies the local timeline in either case, so that others disregard this member's position.
+std::string lost_or_rejected_timeline(const Step& step, const DiskRecord& disk);
 // Whether this member must neither lead nor follow.
 bool etcd_is_outdated(const Step& step, const DiskRecord& disk);
 // Runs the server without an upstream, so that `pgdba cluster recover` can compare the members' positions.

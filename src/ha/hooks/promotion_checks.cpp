@@ -79,6 +79,7 @@ bool PromotionChecks::offer_lock_to_standby(Step& step) {
     const model::Member& member = key.value;
     if (name == step.self.name || !member.runs_pgdba() || !member.tags.may_lead() || member.leaving_sync) continue;
     if ((step.sync_wanted() && member.tags.nosync) || current_.offered_to.contains(name)) continue;
+    if (!member.lost_timeline.empty()) continue;  // D6
     step.probe(name, 100ms);
     const Peer* peer = step.peer(name);
     const bool responded = peer != nullptr && peer->asked_at >= current_.failed_at;

@@ -6,6 +6,7 @@
 
 #include "ha/election/failover_request.h"
 #include "ha/etcd/etcd_tracker.h"
+#include "ha/etcd/outdated_etcd.h"
 #include "ha/hooks/watchdog.h"
 #include "ha/lock/leader_lock.h"
 #include "ha/member/local_server.h"
@@ -36,6 +37,7 @@ void accept_offer(Step& step, const Eligibility& eligibility, Acquisition& acqui
   if ((!offer.shutdown_lsn || step.answers().flush_lsn < *offer.shutdown_lsn) && step.rules.h1_handover_covers_end)
     return;
   if (!term_of(step, step.answers().timeline)) return;
+  if (offer.handover && !awaited_forced_leader(step).empty()) return;  // D6
   if (step.pg().novote) {  // the leader has stopped, so it can no longer confirm this data by listing the member
     if (!offer.handover && step.answers().timeline == step.leader_timeline() && step.local_ready())
       step.emit(ClearNovote{}, "all WAL of the stopped leader is flushed here");

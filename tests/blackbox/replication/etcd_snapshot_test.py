@@ -248,3 +248,19 @@ def test_a_pause_that_was_lost_with_etcd_names_the_remedy(clusters):
     wait_until("status reports the problem", 30, lambda: "lost its data during a pause" in pgdba(clusters, "a1", "status").stdout)
     clusters.site.run(f"{BIN}/pg_ctl", "stop", "--no-wait", "-D", clusters.site.data("a1"))
     clusters.wait_role("primary", "a1")
+
+
+def test_a_canceled_forced_promotion_is_repeated_although_a_rejected_member_is_ahead(clusters):
+    flags = clusters.site.make("flags")
+    clusters.create("a1", "a2", postgresql={"pre_promote": f"sh -c 'mkdir {flags}/failed || exit 0; sleep 5; exit 1'"})
+    clusters.replicates("a1", "a2")
+    clusters.site.agents["a2"].stop(40)
+    clusters.write("a1")
+    empty_etcd(clusters, "a1")
+    clusters.site.agents["a2"].start()
+    wait_until("a2 is ready", 60, lambda: "would make a2" in pgdba(clusters, "a2", "cluster", "recover", "--dry-run").stdout)
+    assert http(clusters.url("a2", "recovery"), "POST", "{}", seconds=60)[0] == 200
+    clusters.site.agents["a1"].start()
+    assert clusters.first_with_role("primary", "a1", "a2") == "a2"
+    clusters.replicates("a2", "a1")
+    assert clusters.content("a1") == ["1", "3"]
