@@ -28,6 +28,9 @@ static bool supersedes(const DataWord& newer, const DataWord& older, const DataR
   const TimelineRecord* old = find_timeline(newer, older.position->timeline, older.nonce);
   if (old == nullptr || model::Position{old->term, older.position->timeline, {}} > end) return false;
   if (old->node.empty() || older.timelines.empty()) return true;
+  for (const auto& [number, record] : older.timelines) {  // a forced promotion elsewhere was interrupted
+    if (record.forced && record.term > end.term && record.parent != end.timeline) return false;
+  }
   for (const auto& [number, record] : newer.timelines) {
     if (record.term <= old->term || record.term > end.term) continue;
     if (record.parent == older.position->timeline && older.position->lsn <= record.begins) return true;  // a prefix

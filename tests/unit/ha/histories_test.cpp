@@ -65,6 +65,10 @@ TEST(Histories, a_forced_recovery_supersedes_only_members_that_have_seen_it) {
   EXPECT_FALSE(conflict(seen(first(), "b", true), followed(first(), "b", true)));
 }
 
+TEST(Histories, an_interrupted_forced_recovery_conflicts_with_the_timeline_that_it_rejected) {
+  EXPECT_TRUE(conflict(seen(seen(first(), "b"), "a", true), followed(first(), "b")));
+}
+
 TEST(Histories, wal_that_ends_before_the_fork_does_not_conflict) {
   DataWord forced = followed(first(), "b", true);
   forced.timelines[2].parent = 1;
