@@ -148,7 +148,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
     log::info("pg", "CREATE TABLESPACE is disabled (pg_tblspc: Permission denied): all nodes on this host would write to the same directory");
   }
   if (config.upstream != PgConfig::Upstream::none && config.upstream != PgConfig::Upstream::frozen) {
-    if (auto removed = remove_history_stubs(layout); !removed) return tl::unexpected(removed.error());
+    if (auto removed = remove_stubs_after_local_wal(layout); !removed) return tl::unexpected(removed.error());
   }
   if (auto dropped = ident ? drop_ident_copy(layout, of_all_roles) : Result<void>(); !dropped) return tl::unexpected(dropped.error());
   return out;

@@ -242,7 +242,7 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
   std::function<Result<void>()> tidy = [layout, control, port = inputs_.port, socket_dirs, as_primary, backups]() -> Result<void> {
     if (os::target_exists(layout.unusable_mark())) return fail(Errc::conflict, "the data directory is incomplete: a clone or rewind was interrupted");
     if (auto removed = backups ? remove_archive_overrides(layout) : Result<void>(); !removed) return removed;
-    if (auto removed = remove_history_stubs(layout); !removed) return removed;
+    if (auto ready = prepare_stubs_for_recovery(layout, control ? control->file.timeline : 0); !ready) return ready;
     if (auto completed = control ? complete_fork_segments(layout, control->segment_size) : Result<void>(); !completed) return completed;
     if (as_primary) {
       if (auto removed = clear_initdb(layout); !removed) return removed;

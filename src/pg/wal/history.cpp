@@ -5,7 +5,9 @@
 
 #include <algorithm>
 #include <charconv>
+#include <functional>
 #include <optional>
+#include <set>
 
 #include "base/text.h"
 #include "os/durable.h"
@@ -23,6 +25,33 @@ std::optional<uint32_t> timeline_of(std::string_view name) {
   auto [stop, error] = std::from_chars(name.data(), name.data() + 8, value, 16);
   if (error != std::errc() || stop != name.data() + 8) return std::nullopt;
   return value;
+}
+
+std::optional<uint32_t> timeline_of_segment(const std::string& name) {
+  if (name.size() != 24 || name.find_first_not_of("0123456789ABCDEF") != std::string::npos) return std::nullopt;
+  return timeline_of(name.substr(0, 8) + ".history");
+}
+
+// The newest timeline that has both a history file and a segment; timeline 0 if there is none.
+Result<History> newest_history_with_wal(const Layout& layout) {
+  std::set<uint32_t, std::greater<>> timelines;
+  for (const std::string& name : os::list_folder(layout.in_data("pg_wal"))) {
+    if (const auto timeline = timeline_of_segment(name)) timelines.insert(*timeline);
+  }
+  for (const uint32_t timeline : timelines) {
+    const auto read = read_history(layout, timeline);
+    if (!read) return tl::unexpected(read.error());
+    if (const std::optional<History>& history = *read) return *history;
+  }
+  return History{};
+}
+
+Result<void> remove_stubs_after(const Layout& layout, uint32_t last_kept) {
+  for (const uint32_t timeline : timelines_with_file(layout)) {
+    if (timeline <= last_kept || !is_history_stub(history_path(layout, timeline))) continue;
+    if (auto removed = os::remove_durably(history_path(layout, timeline)); !removed) return removed;
+  }
+  return {};
 }
 
 }  // namespace
@@ -130,8 +159,7 @@ Result<void> remove_abandoned_segments(const Layout& layout, const History& kept
   const std::vector<std::string> names = os::list_folder(layout.in_data("pg_wal"), &error);
   if (error != 0) return fail(Errc::unavailable, "could not list " + layout.in_data("pg_wal"));
   for (const std::string& name : names) {
-    if (name.size() != 24 || name.find_first_not_of("0123456789ABCDEF") != std::string::npos) continue;
-    const auto timeline = static_cast<uint32_t>(std::stoul(name.substr(0, 8), nullptr, 16));
+    const uint32_t timeline = timeline_of_segment(name).value_or(kept.timeline);
     if (timeline == kept.timeline || kept.ends.contains(timeline) || os::target_exists(history_path(layout, timeline)))
       continue;
     if (auto removed = os::remove_durably(layout.in_data("pg_wal/" + name)); !removed) return removed;
@@ -140,11 +168,22 @@ Result<void> remove_abandoned_segments(const Layout& layout, const History& kept
 }
 
 Result<void> remove_history_stubs(const Layout& layout) {
-  for (uint32_t timeline : timelines_with_file(layout)) {
-    if (!is_history_stub(history_path(layout, timeline))) continue;
-    if (auto removed = os::remove_durably(history_path(layout, timeline)); !removed) return removed;
+  return remove_stubs_after(layout, 0);
+}
+
+Result<void> remove_stubs_after_local_wal(const Layout& layout) {
+  return newest_history_with_wal(layout).and_then(
+      [&](const History& newest) { return remove_stubs_after(layout, newest.timeline); });
+}
+
+Result<void> prepare_stubs_for_recovery(const Layout& layout, uint32_t checkpoint_timeline) {
+  const auto newest = newest_history_with_wal(layout);
+  if (!newest) return tl::unexpected(newest.error());
+  std::vector<uint32_t> between;
+  if (newest->ends.contains(checkpoint_timeline)) {
+    for (uint32_t number = checkpoint_timeline + 1; number < newest->timeline; ++number) between.push_back(number);
   }
-  return {};
+  return remove_stubs_after(layout, newest->timeline).and_then([&] { return write_history_stubs(layout, between); });
 }
 
 }  // namespace pgdba::pg

@@ -2,7 +2,10 @@
 //
 // Each lists the timelines before it: "<timeline>\t<switch LSN>\t<reason>". Our stubs (R1: a number that another node
 // has taken must not be used here) hold one comment line, list nothing, and are no history: they are skipped when
-// reading and removed before this node follows anybody, since they would hide the real file.
+// reading. Those after the local timeline are removed before streaming, because they would hide the real file.
+//
+// Invariant (W4): recovery reaches the timeline on which local WAL ends. PostgreSQL searches for the latest timeline
+// only up to the first number without a history file, so the numbers in between have stubs.
 #pragma once
 
 #include <cstdint>
@@ -41,6 +44,8 @@ std::string history_path(const Layout& layout, uint32_t timeline);
 bool is_history_stub(const std::string& path);
 Result<void> write_history_stubs(const Layout& layout, const std::vector<uint32_t>& taken);
 Result<void> remove_history_stubs(const Layout& layout);
+Result<void> remove_stubs_after_local_wal(const Layout& layout);
+Result<void> prepare_stubs_for_recovery(const Layout& layout, uint32_t checkpoint_timeline);
 // Removes the files of these timelines, with their archive status.
 Result<void> remove_histories(const Layout& layout, const std::vector<uint32_t>& timelines);
 // Removes the segments of timelines that are neither in `kept` nor have a history file. pg_rewind can leave one, and

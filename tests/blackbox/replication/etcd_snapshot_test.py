@@ -264,3 +264,21 @@ def test_a_canceled_forced_promotion_is_repeated_although_a_rejected_member_is_a
     assert clusters.first_with_role("primary", "a1", "a2") == "a2"
     clusters.replicates("a2", "a1")
     assert clusters.content("a1") == ["1", "3"]
+
+
+def test_a_crashed_standby_replays_its_wal_beyond_a_skipped_timeline(clusters):
+    flags = clusters.site.make("flags")
+    clusters.create("a1", "a2", "a3", synchronous_mode="quorum", postgresql={"pre_promote": f"sh -c '! mkdir {flags}/failed'"})
+    clusters.replicates("a1", "a2", "a3")
+    for name in ("a2", "a3"):
+        clusters.wait_role("quorum", name)
+    clusters.site.agents["a1"].stop(40)
+    leader = clusters.first_with_role("primary", "a2", "a3")
+    standby = "a3" if leader == "a2" else "a2"
+    wait_until("the leader accepts clients", 30, lambda: clusters.content(leader))
+    clusters.replicates(leader, standby)
+    assert clusters.site.status(leader)["timeline"] > 2
+    empty_etcd(clusters, standby, leader)
+    clusters.site.agents[standby].start()
+    recover(clusters, standby)
+    assert clusters.content(standby) == ["1", "2"]
