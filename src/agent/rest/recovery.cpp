@@ -23,14 +23,28 @@ void write_position(JsonWriter& w, const model::Position& position) {
   w.unsigned_integer("timeline", position.timeline).text("lsn", format_lsn(position.lsn));
 }
 
+// Empty if the member's WAL is part of the history in etcd, even though it has not followed a forced leader yet.
+std::string separate_timeline(const model::ClusterView& cluster, const model::Member& member) {
+  const auto own = cluster.timelines.find(member.timeline);
+  if (own == cluster.timelines.end() || own->second.value.nonce != member.lost_timeline) return member.lost_timeline;
+  bool before_fork = false;  // of the last forced recovery
+  for (const auto& [number, key] : cluster.timelines) {
+    if (key.value.forced)
+      before_fork =
+          key.value.parent == member.timeline && member.xlog_location && member.xlog_location <= key.value.begins;
+  }
+  return before_fork ? "" : member.lost_timeline;
+}
+
 // D6. While etcd has a cluster there are no reports, and a lost timeline cannot be ranked against any other.
 std::set<std::string> conflicts_of(const model::ClusterView& cluster, const std::string& name) {
   if (const auto report = cluster.data.find(name); report != cluster.data.end())
     return ha::conflicting_members(report->second.value, cluster.data);
   std::set<std::string> names;
   const auto own = cluster.members.find(name);
+  if (own == cluster.members.end()) return names;
   for (const auto& [other, key] : cluster.members) {
-    if (own != cluster.members.end() && key.value.lost_timeline != own->second.value.lost_timeline) names.insert(other);
+    if (separate_timeline(cluster, key.value) != separate_timeline(cluster, own->second.value)) names.insert(other);
   }
   return names;
 }

@@ -182,6 +182,20 @@ TEST(Recovery, names_the_last_leader_and_its_voters_when_they_are_gone) {
   for (const char* name : {"a", "b", "c"}) EXPECT_NE(told.find(fmt::format("\"name\":\"{}\"", name)), std::string::npos) << told;
 }
 
+TEST(Recovery, a_member_conflicts_with_a_forced_leader_only_beyond_the_fork) {
+  model::ClusterView cluster;
+  cluster.timelines[1].value.nonce = "first";
+  cluster.timelines[2].value = {2, "a", "second", 1, Lsn{100}, true};
+  cluster.members["a"].value.timeline = 2;
+  model::Member& member = cluster.members["b"].value;
+  member.timeline = 1;
+  member.lost_timeline = "first";
+  member.xlog_location = Lsn{99};
+  EXPECT_EQ(recovery_json(cluster, {}).find("conflicts"), std::string::npos);
+  member.xlog_location = Lsn{101};
+  EXPECT_NE(recovery_json(cluster, {}).find(R"("conflicts":["b"])"), std::string::npos);
+}
+
 TEST_F(Rest, unknown_paths_and_methods_answer_as_patroni_does) {
   EXPECT_EQ(call("GET", "/nothing").status, 503);
   EXPECT_EQ(call("POST", "/nothing", "{}").status, 501);
