@@ -3,11 +3,12 @@
     stage   in the foreground                                       at idle priority, in this order
     1       the release build of the programs
     2       tests marked short_lease, one for each core             the simulator
-    3       all other black-box tests, and the Docker images        the builds of the unit tests
-    4       the Compose tests                                       the analyses
+    3       all other black-box tests                               the builds of the unit tests
+    4       the Docker images, then the Compose tests               the analyses
     5       unit tests, then the remaining commands
 
 The Compose tests cannot share stage 3: the kernel gives all containers together the processor share of one PostgreSQL backend.
+The images are not built in stage 3 either, because they write gigabytes to the file system that the clusters use.
 """
 from __future__ import annotations
 
@@ -25,25 +26,22 @@ Submit = Callable[..., Future[Any]]
 
 
 @contextlib.contextmanager
-def other_threads() -> Iterator[tuple[Submit, Submit]]:
-    """Two queues of steps: one at idle priority and one at normal priority. An interruption stops both."""
-    queues = ThreadPoolExecutor(1, initializer=children.use_idle_priority), ThreadPoolExecutor(1)
+def idle_queue() -> Iterator[Submit]:
+    """A queue of steps that run at idle priority. An interruption stops it."""
+    queue = ThreadPoolExecutor(1, initializer=children.use_idle_priority)
     futures: list[Future[Any]] = []
 
-    def submit_to(queue: ThreadPoolExecutor) -> Submit:
-        def submit(step: Callable[..., Any], *arguments: Any) -> Future[Any]:
-            futures.append(queue.submit(step, *arguments))
-            return futures[-1]
-        return submit
+    def submit(step: Callable[..., Any], *arguments: Any) -> Future[Any]:
+        futures.append(queue.submit(step, *arguments))
+        return futures[-1]
 
     try:
-        yield submit_to(queues[0]), submit_to(queues[1])
+        yield submit
         for future in futures:
             future.result()
     except BaseException:
         with children.all_stopped():
-            for queue in queues:
-                queue.shutdown(cancel_futures=True)
+            queue.shutdown(cancel_futures=True)
         raise
 
 
@@ -96,7 +94,7 @@ def run(session: Session, suites: list[Suite]) -> None:
     """Stages 2 to 5. The programs are built."""
     if not all([execute(session, command) for suite in suites for command in suite.preparations]):
         return
-    with contextlib.ExitStack() as engines, other_threads() as (when_idle, in_parallel):
+    with idle_queue() as when_idle:
         for command in (command for suite in suites for command in suite.simulations):
             when_idle(execute, session, command)
         ran_short = black_box(session, suites, short_lease=True)
@@ -105,13 +103,12 @@ def run(session: Session, suites: list[Suite]) -> None:
         builds = {preset: when_idle(session.command, f"{preset} build of the unit tests", "tools/build", preset, "--tests") for preset in presets}
         for command in (command for suite in suites for command in suite.analyses):
             when_idle(execute, session, command)
-        compose = next((suite.compose for suite in suites if suite.compose), None)  # only one regular suite has them
-        started = compose and in_parallel(docker.start_engines, session, compose, engines.enter_context(docker.engine_directories(session)))
         if not black_box(session, suites, short_lease=False) and not ran_short:
             session.fail("the schedules select no test")
-        if compose and started and started.result():
-            docker.run_tests(session, compose, started.result())
-        engines.close()
+        for compose in (suite.compose for suite in suites if suite.compose):
+            with docker.engine_directories(session) as directories:
+                if started := docker.start_engines(session, compose, directories):
+                    docker.run_tests(session, compose, started)
 
         for suite in suites:
             for units in suite.unit_tests:
