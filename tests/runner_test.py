@@ -265,3 +265,9 @@ def test_a_schedule_that_selects_no_test_is_a_failure(monkeypatch):
     session = Session(ci=False)
     stages.run(session, [Suite("test", schedule="empty")])
     assert session.summary().endswith("failed: the schedules select no test\n0 passed, 1 failed")
+
+
+def test_the_summary_repeats_the_start_of_an_error():
+    session = Session(ci=False)
+    session.results.append(Result("a", "failed", "a_test.py:1: in a\nE   no leader\n" + "E   more\n" * 100))
+    assert session.summary().endswith("error in a:\nE   no leader\n" + "E   more\n" * 5 + "failed: a\n0 passed, 1 failed")

@@ -24,6 +24,8 @@ ALLOWED_SKIPS = {
 NEVER_REPEATED = ("BrokenPromise", "Sanitizer", "runtime error:")
 
 UNFINISHED = "the test started and did not finish"
+EXCERPT_LINES = 6
+EXCERPT_WIDTH = 300
 
 
 @dataclasses.dataclass
@@ -41,3 +43,9 @@ def skip_is_allowed(reason: str, ci: bool) -> bool:
 
 def may_be_repeated(result: Result, stall_seconds: float) -> bool:
     return result.outcome == "failed" and stall_seconds > 0 and not any(word in result.detail for word in NEVER_REPEATED)
+
+
+def error_excerpt(result: Result) -> list[str]:
+    """The first lines of a pytest error. The summary repeats them, because CI systems truncate long logs."""
+    lines = [line[:EXCERPT_WIDTH] for line in result.detail.splitlines() if line.startswith("E ")]
+    return [f"error in {result.name}:", *lines[:EXCERPT_LINES]] if lines else []

@@ -9,7 +9,7 @@ from typing import Iterator
 
 from . import children
 from .frameworks import Framework
-from .results import Result, may_be_repeated, skip_is_allowed
+from .results import Result, error_excerpt, may_be_repeated, skip_is_allowed
 from .stalls import StallMonitor
 
 
@@ -87,6 +87,7 @@ class Session:
             f"{clock(time.monotonic() - self._started):>14}  total",
             *(f"skipped {count}: {reason}" for reason, count in skips.items()),
             *self._notes,
+            *(line for result in self.results for line in error_excerpt(result)),
             *(f"failed: {result.name}" for result in self.results if result.outcome == "failed"),
             f"{counts['passed']} passed, {counts['failed']} failed",
         ])
