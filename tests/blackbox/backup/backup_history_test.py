@@ -119,8 +119,9 @@ def test_another_partial_file_of_the_same_name_does_not_block_archiving(make_clu
     (archive_directory(cluster) / segment[:16] / f"{segment}.partial-{'0' * 40}.zst").touch()
     cluster.act("kill", old.name)
     cluster.primary(90)
+    # After its failures the archiver sleeps for a minute, or until the next segment is complete.
+    wait_until("the partial file is skipped", 60, lambda: f"skipped {segment}.partial" in log(cluster))
     archive_everything(cluster)
-    assert f"skipped {segment}.partial" in log(cluster)
 
 
 def test_the_restore_test_passes_a_timeline_number_without_a_history_file(make_cluster):
