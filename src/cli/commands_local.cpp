@@ -215,7 +215,7 @@ CLI::App* add_status(CLI::App& parent, Parsed& parsed) {
                     "Print one line and exit like a Nagios plugin: 0 OK, 1 degraded, 2 no leader or commits wait, 3 unknown");
   command
       ->add_option("--timeout", options->timeout_s,
-                   "Seconds to wait for unresponsive members (default: 0.4 for a local cluster, otherwise 2)")
+                   "Seconds to wait for unresponsive members (default: 2; 0.4 for a local cluster without --check)")
       ->check(CLI::Range(0.0, 1e6))
       ->type_name("S");
   add_output(*command, parsed);

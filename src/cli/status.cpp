@@ -64,9 +64,9 @@ Done status(CommandContext& context, const StatusOptions& options) {
   const Target& target = deployment.target();
   const os::ActAs act(deployment.identity());
   client::Rest rest(context.loop, target.credentials, target.tls);
-  Duration patience = options.timeout_s
-                          ? from_seconds(*options.timeout_s)
-                          : client::default_patience(target);
+  // --check has the longer default, because it reports a leader that responds late as an outage.
+  const Duration patience =
+      options.check || options.timeout_s ? ops::diagnosis_timeout(options.timeout_s) : client::default_patience(target);
   deploy::FullSight full = ops::checked_status(context, rest, deployment, patience);
   qualify_hints(context.terminal, full.sight);
   if (options.check) {

@@ -4,8 +4,10 @@ import io
 import json
 import os
 import re
+import signal
 import stat
 import subprocess
+import threading
 
 import pytest
 import yaml
@@ -46,6 +48,14 @@ def test_status_check_is_a_nagios_plugin(cluster):
     missing = next(member for member in told["members"] if member["name"] == replica.name)
     assert missing.get("lag_bytes") is None, "unknown is null, never 0"
     cluster.act("start", replica.name)
+
+
+def test_status_check_waits_for_a_busy_leader(cluster):
+    agent = cluster.wait_healthy().agent()
+    resume = threading.Timer(0.9, agent.send, [signal.SIGCONT])
+    agent.send(signal.SIGSTOP)
+    resume.start()
+    assert cluster.run("status", "--check", "--name", cluster.name).out.startswith("PGDBA OK")
 
 
 def test_status_without_a_leader_is_unhealthy(fresh):
