@@ -51,11 +51,16 @@ def test_status_check_is_a_nagios_plugin(cluster):
 
 
 def test_status_check_waits_for_a_busy_leader(cluster):
-    agent = cluster.wait_healthy().agent()
+    """Uses a second name, because under its own name the cluster's stopped processes are reported without a request."""
+    leader = cluster.wait_healthy()
+    cluster.run("cluster", "connect", "--patroni-url", f"http://127.0.0.1:{leader.rest_port}", "--name", "busy", "--yes")
+    agent = leader.agent()
     resume = threading.Timer(0.9, agent.send, [signal.SIGCONT])
     agent.send(signal.SIGSTOP)
     resume.start()
-    assert cluster.run("status", "--check", "--name", cluster.name).out.startswith("PGDBA OK")
+    checked = cluster.run("status", "--check", "--name", "busy", code=None)
+    cluster.run("cluster", "forget", "--name", "busy", "--yes")
+    assert checked.code == 0 and checked.out.startswith("PGDBA OK"), checked
 
 
 def test_status_without_a_leader_is_unhealthy(fresh):
