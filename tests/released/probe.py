@@ -96,8 +96,6 @@ class Probe:
     def command(self, line, named=True, **values):
         """Runs `line` and returns its exit code and JSON fields. `values` fill its placeholders; `named` adds --name."""
         words = [word.format(name=self.name, **values) for word in shlex.split(line)]
-        if line in ("status -o json", "cluster status -o json"):
-            words += ["--timeout", "10"]  # the fields of a member that responds late would be missing
         if named:
             at = words.index("--") if "--" in words else len(words)
             words[at:at] = ["--name", self.name]
