@@ -65,15 +65,15 @@ Done status(CommandContext& context, const StatusOptions& options) {
   const os::ActAs act(deployment.identity());
   client::Rest rest(context.loop, target.credentials, target.tls);
   // --check has the longer default, because it reports a leader that responds late as an outage.
-  const Duration patience =
+  const Duration timeout =
       options.check || options.timeout_s ? ops::diagnosis_timeout(options.timeout_s) : client::default_patience(target);
-  deploy::FullSight full = ops::checked_status(context, rest, deployment, patience);
+  deploy::FullSight full = ops::checked_status(context, rest, deployment, timeout);
   qualify_hints(context.terminal, full.sight);
   if (options.check) {
     context.terminal.data(check_line(target, full));
     return static_cast<Exit>(check_code(full));
   }
-  full.programs = deploy::survey_programs(deployment, rest, full.sight, patience);
+  full.programs = deploy::survey_programs(deployment, rest, full.sight, timeout);
   print_status(context.terminal, deployment, full, context.loop.now());
   if (full.sight.answers > 0) return full.sight.leader ? Exit::done : Exit::failed;
   std::string next = deployment.hints("").start_cluster;
