@@ -28,6 +28,9 @@ std::string member_name(const std::string& origin, const wire::NodeStatus& statu
 Sight compose(const std::vector<Registered::Member>& expected, const std::vector<MemberAnswers>& answers, WallTime now,
               bool all_expected = false);
 
+// For a status that decides what a command changes: a busy member must not be mistaken for an absent one.
+inline constexpr Duration kSlowMemberTimeout = 2s;
+
 // `patience` counts for a member that does not answer; the others are not kept waiting longer than that.
 Sight observe(Rest& rest, const Target& target, Duration patience);
 Duration default_patience(const Target& target);  // 400 ms when all are on this machine, else 2 s

@@ -9,11 +9,7 @@
 
 namespace pgdba::ops {
 
-namespace {
-
-constexpr Duration kSlowMemberTimeout = 2s;
-
-}  // namespace
+using client::kSlowMemberTimeout;
 
 bool stopped_responding(const Sight& earlier, const MemberSight& member) {
   const MemberSight* before = earlier.find(member.name);

@@ -236,9 +236,9 @@ Done restart_in_place(ClusterAction& action, const MembersOptions& options, std:
   auto restarted = restart_one(action, options, names.front());
   if (!restarted) return tl::unexpected(restarted.error());
   names.erase(names.begin());
-  action.before = action.look_again();
+  action.before = action.look_again(client::kSlowMemberTimeout);
   wait_replayed(action, names);
-  action.before = action.look_again();
+  action.before = action.look_again(client::kSlowMemberTimeout);
   auto rest = for_each(action, options, left_to_restart(action.before, names, options.pending), restart_one);
   if (!rest) rest.error().exit = Exit::partly;
   return rest;

@@ -30,6 +30,8 @@ class Action {
   [[nodiscard]] bool is_local_member(const std::string& name) const {
     return before_.find(name) != nullptr && std::ranges::count(services_.names(), name) > 0;
   }
+  [[nodiscard]] bool roles_are_unknown() const;
+  [[nodiscard]] bool may_be_primary(const MemberSight& member) const;
   void tell(const std::string& line) const;
   void watch_failover(const client::WriteProbe* probe);
   Outcome<void> watch_return(const std::vector<std::string>& names);
@@ -43,6 +45,16 @@ class Action {
   Sight before_;
 };
 
+bool Action::roles_are_unknown() const {
+  const auto is_running = [&](const MemberSight& member) { return is_local_member(member.name) && !is_down(member.name); };
+  return before_.answers == 0 && std::ranges::any_of(before_.members, is_running);
+}
+
+// A primary can run without the leader lock, for example while the cluster is paused.
+bool Action::may_be_primary(const MemberSight& member) const {
+  return member.status ? member.status->role == model::Role::primary : !before_.leader;
+}
+
 void Action::tell(const std::string& line) const {
   context_.progress.phase(line);
 }
@@ -51,7 +63,12 @@ Outcome<std::string> Action::resolve_one(const std::string& what) {
   auto names = services_.names();
   if (auto name = services_.resolve(what); !name || std::ranges::count(names, *name) > 0) return name;
   bool wakes = options_.verb == deploy::Verb::start || options_.verb == deploy::Verb::thaw;
-  if (what == "primary" || what == "leader") {
+  const bool wants_primary = what == "primary" || what == "leader";
+  if (!wakes && (wants_primary || what == "replica") && roles_are_unknown()) {
+    return give_up(Exit::failed, "could not determine the primary: no member has responded",
+                   fmt::format("pgdba {}{} MEMBER   with one of: {}", deploy::infinitive(options_.verb), target_.flag(), join(before_.names(), ", ")));
+  }
+  if (wants_primary) {
     if (auto name = services_.resolve(before_.leader.value_or("")); !name) return name;
     if (before_.leader && is_local_member(*before_.leader)) {
       if (wakes)
@@ -65,7 +82,7 @@ Outcome<std::string> Action::resolve_one(const std::string& what) {
     for (const MemberSight& member : before_.members) {
       bool suits = member.name != before_.leader && is_local_member(member.name);
       if (suits &&
-          (wakes ? is_down(member.name) || is_frozen(member.name) : !is_down(member.name) && !is_frozen(member.name)))
+          (wakes ? is_down(member.name) || is_frozen(member.name) : !is_down(member.name) && !is_frozen(member.name) && !may_be_primary(member)))
         return member.name;
     }
     for (const MemberSight& member : before_.members) {
@@ -165,7 +182,7 @@ Outcome<void> Action::watch_return(const std::vector<std::string>& names) {
 
 Done Action::run() {
   const Progress& progress = context_.progress;
-  before_ = deployment_.status(rest_, client::default_patience(target_)).sight;
+  before_ = deployment_.status(rest_, client::kSlowMemberTimeout).sight;
   auto names = resolve();
   if (!names) return tl::unexpected(names.error());
   if (names->empty()) {

@@ -24,7 +24,7 @@ std::vector<std::string> with_patience(std::vector<std::string> command, double 
 Outcome<void> stop_in_order(Context& context, const ComposeDeployment& deployment, const std::vector<Container>& containers, double seconds) {
   const ClusterFile& cluster = deployment.cluster();
   Rest rest(context.loop, deployment.target().credentials, deployment.target().tls);
-  Sight sight = deployment.quick_status(rest, 400ms).sight;
+  Sight sight = deployment.quick_status(rest, client::kSlowMemberTimeout).sight;
   std::vector<std::string> replicas, leaders, etcd, etcd_leader;
   for (const auto& node : cluster.nodes) (sight.leader == node.name ? leaders : replicas).push_back(node.name);
   for (const auto& member : cluster.etcd) etcd.push_back(member.name);

@@ -50,7 +50,7 @@ Outcome<void> end_in_order(Context& context, const DownOptions& options, const D
     progress.say(fmt::format("{} was frozen: thawed", name));
   }
   Rest rest(context.loop, deployment.target().credentials, deployment.target().tls);
-  FullSight seen = deployment.status(rest, 400ms);
+  FullSight seen = deployment.status(rest, client::kSlowMemberTimeout);
   std::vector<std::string> replicas, leaders, etcd, etcd_leader;
   for (const auto& node : cluster.nodes) (seen.sight.leader == node.name ? leaders : replicas).push_back(node.name);
   // An etcd leader hands over before it ends, and waits for seconds if the others are just leaving, too.
