@@ -35,15 +35,17 @@ bool may_run(const std::string& program) {
   }
 }
 
-// No value of target_session_attrs selects a standby leader, so the hosts are ordered instead. False: there is none.
-bool order_standby_hosts(CommandContext& context, const Deployment& deployment, bool replica, std::vector<net::PgTarget>& hosts) {
+// Puts the leader first, or last for `replica`: target_session_attrs can neither select a standby leader nor reject a
+// primary without the leader lock. Returns whether the leader is a standby leader.
+bool order_hosts(CommandContext& context, const Deployment& deployment, bool replica, std::vector<net::PgTarget>& hosts) {
   const Target& target = deployment.target();
   client::Rest rest(context.loop, target.credentials, target.tls);
-  const Sight sight = client::observe(rest, target, 500ms);
-  if (!sight.standby_cluster()) return false;
+  Sight sight = client::observe(rest, target, 500ms);
+  if (!sight.leader) sight = client::observe(rest, target, client::kSlowMemberTimeout);
+  if (sight.leader_sight() == nullptr) return false;
   const net::PgTarget leader = deployment.member_connection(sight, static_cast<size_t>(sight.leader_sight() - sight.members.data())).target;
   std::ranges::stable_partition(hosts, [&](const net::PgTarget& host) { return (host.host == leader.host && host.port == leader.port) != replica; });
-  return true;
+  return sight.standby_cluster();
 }
 
 // libpq 13 cannot select a standby, so only the members that are replicating now are listed.
@@ -120,7 +122,7 @@ Done psql(CommandContext& context, const PsqlOptions& options) {
   if (!launch->warning.empty() && context.terminal.interactive() && ::isatty(STDERR_FILENO) != 0) context.terminal.warn(launch->warning);
   const std::string own = launch->bin_dir + "/psql";
   const std::string program = !launch->bin_dir.empty() && may_run(own) ? own : "psql";
-  const bool standby = order_standby_hosts(context, **found, options.replica, launch->connections.members);
+  const bool standby = order_hosts(context, **found, options.replica, launch->connections.members);
   const int major = program == own && launch->pg_major != 0 ? launch->pg_major : major_of_psql(program);
   const bool selects_roles = pg_has(major, PgFeature::session_attrs_primary_standby);
   const bool lists_replicas = options.replica && !standby && !selects_roles;

@@ -16,6 +16,14 @@ bool stopped_responding(const Sight& earlier, const MemberSight& member) {
   return !member.status && before != nullptr && before->status;
 }
 
+bool is_unlocked_primary(const Sight& status, const MemberSight& member) {
+  if (status.leader == member.name) return false;
+  if (member.status) return member.status->role == model::Role::primary && member.status->state == model::PgState::running;
+  // The key of a member that was promoted by hand shows only its new timeline.
+  const MemberSight* leader = status.leader_sight();
+  return leader != nullptr && leader->timeline && member.timeline > leader->timeline;
+}
+
 ClusterAction::ClusterAction(Context& c, std::shared_ptr<const Deployment> found)
     : context(c), deployment(std::move(found)), target(deployment->target()), rest(c.loop, target.credentials, target.tls) {
   act.emplace(deployment->identity());
@@ -45,13 +53,12 @@ Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, c
 std::optional<Sight> ClusterAction::wait_until(const std::function<bool(const Sight&)>& holds, BootTime deadline, Duration request_timeout) {
   for (const Wait wait(deadline, 25ms);;) {
     Sight sight = look_again(request_timeout);
-    bool done = holds(sight);
-    // Many conditions disregard an unreachable member, which must not include one that is merely slow.
-    if (done && request_timeout < kSlowMemberTimeout && std::ranges::any_of(sight.members, std::bind_front(stopped_responding, std::cref(before)))) {
-      sight = look_again(kSlowMemberTimeout);
-      done = holds(sight);
+    // A member that is merely slow must not count as unreachable.
+    if (request_timeout < kSlowMemberTimeout && std::ranges::any_of(sight.members, std::bind_front(stopped_responding, std::cref(before)))) {
+      request_timeout = kSlowMemberTimeout;
+      sight = look_again(request_timeout);
     }
-    if (done) return sight;
+    if (holds(sight)) return sight;
     if (!wait.more()) return std::nullopt;
   }
 }

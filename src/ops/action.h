@@ -27,8 +27,8 @@ class ClusterAction {
   Sight before;
 
   [[nodiscard]] const Progress& progress() const { return context.progress; }
-  Sight look_again(Duration patience = 400ms) {
-    return client::observe(rest, target, std::max(patience, client::default_patience(target)));
+  Sight look_again(Duration timeout = client::kSlowMemberTimeout) {
+    return client::observe(rest, target, std::max(timeout, client::default_patience(target)));
   }
   // Looks until it holds; the last sight comes back, or nullopt at the deadline.
   std::optional<Sight> wait_until(const std::function<bool(const Sight&)>& holds, BootTime deadline, Duration request_timeout = 200ms);
@@ -47,6 +47,8 @@ class ClusterAction {
 
 // Whether the member's agent responded in `earlier`, but does not now.
 bool stopped_responding(const Sight& earlier, const MemberSight& member);
+// Whether the member runs as a primary without the leader lock, which is possible while the cluster is paused.
+bool is_unlocked_primary(const Sight& status, const MemberSight& member);
 
 // 0.42 s in words for the end of a line: "; writes were unavailable for 0.42 s". Empty when it is not known.
 std::string gap_text(const client::WriteProbe* probe);

@@ -11,13 +11,9 @@ namespace pgdba::ops {
 namespace {
 
 Outcome<void> confirm_resume(Progress& progress, const Sight& sight) {
-  const MemberSight* leader = sight.leader_sight();
   std::vector<std::string> unlocked;
   for (const MemberSight& member : sight.members) {
-    const bool primary = member.status && member.status->role == model::Role::primary && member.status->state == model::PgState::running;
-    // The key of a member that was promoted by hand shows only its new timeline.
-    const bool promoted = !member.status && leader != nullptr && leader->timeline && member.timeline > leader->timeline;
-    if ((primary || promoted) && sight.leader != member.name) unlocked.push_back(member.name);
+    if (is_unlocked_primary(sight, member)) unlocked.push_back(member.name);
   }
   if (unlocked.empty()) {
     if (!sight.leader) progress.warn("there is no leader; if the last primary still runs without its agent, start that agent");

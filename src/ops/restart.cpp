@@ -19,6 +19,16 @@ namespace pgdba::ops {
 
 namespace {
 
+std::vector<std::string> unlocked_primaries(const Sight& status, std::vector<std::string> names) {
+  std::erase_if(names, [&](const std::string& name) { return !is_unlocked_primary(status, *status.find(name)); });
+  return names;
+}
+
+void warn_of_unlocked_primaries(const ClusterAction& action, const std::vector<std::string>& names, std::string_view consequence) {
+  for (const std::string& name : unlocked_primaries(action.before, names))
+    action.progress().warn(fmt::format("{} runs as a primary without the leader lock: {}", name, consequence));
+}
+
 Outcome<std::vector<std::string>> chosen(const ClusterAction& action, const MembersOptions& options,
                                          bool all_by_default) {
   if (options.members.empty() && options.role.empty() && !options.pending && !all_by_default) {
@@ -36,10 +46,14 @@ Outcome<std::vector<std::string>> chosen(const ClusterAction& action, const Memb
   if (!options.role.empty() && !wants_primary && options.role != "replica")
     return give_up(Exit::usage, "--role must be primary, standby-leader or replica, not " + options.role);
   if (action.before.standby_cluster() ? options.role == "primary" : wants_standby) names.clear();
+  if (const auto unlocked = unlocked_primaries(action.before, names); wants_primary && !action.before.leader && !unlocked.empty()) {
+    return give_up(Exit::refused, fmt::format("there is no leader; running as a primary without the leader lock: {}", join(unlocked, ", ")),
+                   "the same command with a member name instead of --role");
+  }
   std::erase_if(names, [&](const std::string& name) {
     const MemberSight* member = action.before.find(name);
     bool leads = action.before.leader == name;
-    bool wrong_role = !options.role.empty() && leads != wants_primary;
+    bool wrong_role = !options.role.empty() && (leads != wants_primary || is_unlocked_primary(action.before, *member));
     return wrong_role || (options.pending && !member->pending_restart.value_or(false));
   });
   std::ranges::stable_partition(names, [&](const std::string& name) { return action.before.leader != name; });
@@ -236,9 +250,9 @@ Done restart_in_place(ClusterAction& action, const MembersOptions& options, std:
   auto restarted = restart_one(action, options, names.front());
   if (!restarted) return tl::unexpected(restarted.error());
   names.erase(names.begin());
-  action.before = action.look_again(client::kSlowMemberTimeout);
+  action.before = action.look_again();
   wait_replayed(action, names);
-  action.before = action.look_again(client::kSlowMemberTimeout);
+  action.before = action.look_again();
   auto rest = for_each(action, options, left_to_restart(action.before, names, options.pending), restart_one);
   if (!rest) rest.error().exit = Exit::partly;
   return rest;
@@ -353,6 +367,7 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
   if (!names->empty()) {
     if (auto able = check_restartable(action, *names); !able) return tl::unexpected(able.error());
     warn_of_missing(action, *names);
+    warn_of_unlocked_primaries(action, *names, "it will not accept writes after the restart");
     const RestartPlan plan = plan_restart(action.before, *names, options.pending);
     if (plan.hand_over) warn_of_unlogged_tables(action);
     steps.push_back(fmt::format("would restart {}\n", plan.describe()));
@@ -412,6 +427,7 @@ Done reinit(Context& context, const MembersOptions& options) {
   if (!action.before.leader_answers && !from_remote)
     return give_up(Exit::refused, "there is no running leader to clone from", action.status_command());
   if (auto safe = from_remote ? Outcome<void>() : action.deployment->check_reinit(*action.before.leader); !safe) return tl::unexpected(safe.error());
+  warn_of_unlocked_primaries(action, *names, "its writes will be lost");
   if (context.progress.dry_run()) {
     context.progress.plan(
         fmt::format("would delete the data of {} and clone it from the {}\n", join(*names, ", "), from_remote ? "remote primary" : "cluster"));

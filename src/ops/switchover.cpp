@@ -134,7 +134,7 @@ Failure move_failure(ClusterAction& action, const MoveOptions& options, const Ou
             fmt::format("pgdba cluster switchover{}{} --terminate-clients", action.target.flag(),
                         options.candidate.empty() ? "" : " --candidate " + options.candidate)};
   }
-  const Sight sight = action.look_again(client::kSlowMemberTimeout);
+  const Sight sight = action.look_again();
   const std::string state = sight.leader && sight.leader == action.before.leader ? *sight.leader + " is the leader again"
                                                                                  : "no new primary accepts writes yet";
   return {exit,

@@ -31,7 +31,8 @@ class Action {
     return before_.find(name) != nullptr && std::ranges::count(services_.names(), name) > 0;
   }
   [[nodiscard]] bool roles_are_unknown() const;
-  [[nodiscard]] bool may_be_primary(const MemberSight& member) const;
+  [[nodiscard]] bool is_applicable(const std::string& name) const;
+  [[nodiscard]] const MemberSight* select_replica() const;
   void tell(const std::string& line) const;
   void watch_failover(const client::WriteProbe* probe);
   Outcome<void> watch_return(const std::vector<std::string>& names);
@@ -50,9 +51,22 @@ bool Action::roles_are_unknown() const {
   return before_.answers == 0 && std::ranges::any_of(before_.members, is_running);
 }
 
-// A primary can run without the leader lock, for example while the cluster is paused.
-bool Action::may_be_primary(const MemberSight& member) const {
-  return member.status ? member.status->role == model::Role::primary : !before_.leader;
+bool Action::is_applicable(const std::string& name) const {
+  if (options_.verb == deploy::Verb::start) return is_down(name);
+  if (options_.verb == deploy::Verb::thaw) return is_frozen(name);
+  return !is_down(name) && !is_frozen(name);
+}
+
+// Prefers a member that responds. Without a leader, a running member that does not respond may be the primary.
+const MemberSight* Action::select_replica() const {
+  const MemberSight* unresponsive = nullptr;
+  for (const MemberSight& member : before_.members) {
+    const std::string& name = member.name;
+    if (name == before_.leader || !is_local_member(name) || !is_applicable(name) || is_unlocked_primary(before_, member)) continue;
+    if (member.status || is_down(name) || is_frozen(name)) return &member;
+    if (before_.leader && unresponsive == nullptr) unresponsive = &member;
+  }
+  return unresponsive;
 }
 
 void Action::tell(const std::string& line) const {
@@ -71,23 +85,20 @@ Outcome<std::string> Action::resolve_one(const std::string& what) {
   if (wants_primary) {
     if (auto name = services_.resolve(before_.leader.value_or("")); !name) return name;
     if (before_.leader && is_local_member(*before_.leader)) {
-      if (wakes)
-        return give_up(Exit::usage, fmt::format("the primary is {}, and it is running", *before_.leader),
+      const char* state = is_down(*before_.leader) ? "down" : is_frozen(*before_.leader) ? "frozen" : "running";
+      if (wakes && !is_applicable(*before_.leader))
+        return give_up(Exit::usage, fmt::format("the primary is {}, and it is {}", *before_.leader, state),
                        fmt::format("pgdba {}   for everything that is down", deploy::infinitive(options_.verb)));
       return *before_.leader;
     }
     return give_up(Exit::failed, "there is no primary now", "pgdba status" + target_.flag());
   }
   if (what == "replica") {
-    for (const MemberSight& member : before_.members) {
-      bool suits = member.name != before_.leader && is_local_member(member.name);
-      if (suits &&
-          (wakes ? is_down(member.name) || is_frozen(member.name) : !is_down(member.name) && !is_frozen(member.name) && !may_be_primary(member)))
-        return member.name;
-    }
+    if (const MemberSight* member = select_replica()) return member->name;
     for (const MemberSight& member : before_.members) {
       if (auto name = services_.resolve(member.name); !name && member.name != before_.leader) return name;
     }
+    if (options_.verb == deploy::Verb::thaw) return give_up(Exit::failed, "no replica is frozen", "pgdba status" + target_.flag());
     return give_up(Exit::failed, wakes ? "no replica is down" : "no replica is running", "pgdba status" + target_.flag());
   }
   names.insert(names.end(), {"primary", "replica", "etcd-leader", "all"});
@@ -131,7 +142,7 @@ void Action::watch_failover(const client::WriteProbe* probe) {
   auto give_up = context_.loop.after(from_seconds(ttl + 7));
   std::string leader;
   while (leader.empty() && context_.loop.now() < give_up) {
-    Sight sight = deployment_.status(rest_, client::default_patience(target_) / 2).sight;
+    Sight sight = deployment_.status(rest_, client::kSlowMemberTimeout).sight;
     if (sight.leader && sight.leader_answers && *sight.leader != old) leader = *sight.leader;
     if (leader.empty()) std::this_thread::sleep_for(20ms);
   }
@@ -156,7 +167,7 @@ Outcome<void> Action::watch_return(const std::vector<std::string>& names) {
   }
   deploy::FullSight full;
   while (!waiting.empty() && context_.loop.now() < deadline) {
-    full = deployment_.status(rest_, client::default_patience(target_) / 2);
+    full = deployment_.status(rest_, client::kSlowMemberTimeout);
     std::erase_if(waiting, [&](const std::string& name) {
       const MemberSight* member = full.sight.find(name);
       bool leads = full.sight.leader == name && full.sight.leader_answers;

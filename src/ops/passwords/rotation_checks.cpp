@@ -39,7 +39,7 @@ Result<void> RotationChecks::refresh() {
   auto hosts = source_.survey();
   if (!hosts) return tl::unexpected(hosts.error());
   hosts_ = std::move(*hosts);
-  status_ = action_.look_again(1s);
+  status_ = action_.look_again();
   if (!status_.leader_answers) return fail(Errc::unavailable, "the cluster has no leader");
   for (const auto& host : hosts_) {
     if (host.state == HostState::unsupported)

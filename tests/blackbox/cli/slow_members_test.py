@@ -41,6 +41,18 @@ def test_roles_are_not_guessed_when_no_member_responds(cluster):
     with delayed_responses(cluster, 10):
         for verb, role in (("kill", "replica"), ("stop", "replica"), ("freeze", "replica"), ("kill", "primary")):
             assert "no member has responded" in cluster.run(verb, role, "--name", cluster.name, "--dry-run", code=1).err
+        assert cluster.run("status", "--check", "--name", cluster.name, code=3).out.startswith("PGDBA UNKNOWN")
+
+
+def test_commands_see_their_effect_when_members_respond_late(cluster):
+    leader = cluster.wait_healthy()
+    replica = cluster.replicas()[0]
+    with delayed_responses(cluster, 0.6):
+        for command in (["pause"], ["resume"], ["restart", replica.name], ["switchover", "--candidate", replica.name]):
+            cluster.run("cluster", *command, "--name", cluster.name, "--yes", seconds=120)
+        cluster.run("freeze", leader.name, "--name", cluster.name)
+        assert f"{leader.name} has rejoined" in cluster.run("thaw", "--name", cluster.name, seconds=120).err
+    assert cluster.primary() is replica
 
 
 def test_down_stops_a_slow_leader_after_the_replicas(fresh):
