@@ -22,14 +22,19 @@ net::PgTarget with_admin_settings(net::PgTarget target) {
 }
 
 Result<void> AdminSession::connect(net::PgTarget target) {
+  connection_error_.reset();
   const BootTime deadline = loop_.after(timeout_);
   return net::run_blocking(loop_, connection_.connect(with_admin_settings(std::move(target)), deadline),
                            deadline + 100ms);
 }
 
 Result<net::Rows> AdminSession::query(std::string sql) {
+  if (connection_error_) return tl::unexpected(*connection_error_);
   const BootTime deadline = loop_.after(timeout_);
-  return net::run_blocking(loop_, connection_.query(std::move(sql), {}, deadline), deadline + 100ms);
+  auto rows = net::run_blocking(loop_, connection_.query(std::move(sql), {}, deadline), deadline + 100ms);
+  if (!rows && !connection_.is_open())
+    connection_error_ = fail(Errc::unavailable, "lost the connection to PostgreSQL: " + rows.error().text).value();
+  return rows;
 }
 
 Result<void> AdminSession::execute(std::string sql) {

@@ -1,6 +1,8 @@
 // A blocking superuser session for commands that create roles and grant privileges.
 #pragma once
 
+#include <optional>
+
 #include "net/pq.h"
 
 namespace pgdba::deploy {
@@ -20,6 +22,7 @@ class AdminSession {
   net::Loop& loop_;
   Duration timeout_;  // of each call
   net::PgConnection connection_;
+  std::optional<Error> connection_error_;  // why the connection was lost; later queries report it too
 };
 
 }  // namespace pgdba::deploy

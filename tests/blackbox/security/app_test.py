@@ -95,6 +95,21 @@ def test_create_resumes_after_kill(cluster, step):
     assert query(reader, "table t") == (1,)
 
 
+def test_create_reports_why_its_connection_was_lost(cluster):
+    """The error was only "not connected" if the session ended while the command waited for the replicas."""
+    primary, replica = cluster.primary(), cluster.replicas()[0]
+    terminate = "select count(pg_terminate_backend(pid)) from pg_stat_activity where application_name = 'pgdba_admin' and query like '%replay_lsn <%'"
+    replica.sql("select pg_wal_replay_pause()")
+    with cluster.popen("app", "create", "disconnected") as process:
+        try:
+            wait_until("the session is terminated", 60, lambda: primary.sql(terminate)[0] == "1")
+        finally:
+            replica.sql("select pg_wal_replay_resume()")
+        errors = process.communicate(timeout=120)[1]
+    assert process.returncode == 5 and "lost the connection to PostgreSQL: " in errors, errors
+    assert query(app(cluster, "create", "disconnected")["roles"][0], "select 1") == (1,)
+
+
 def test_access_rules_that_prevent_the_login_are_reported(cluster, folder):
     def set_rules(*rules):
         path = pathlib.Path(folder, "rules.yml")
