@@ -87,6 +87,8 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
     return back_in(sight, name) && member->status->postmaster_start_time && member->status->postmaster_start_time != started;
   };
   wire::RestartRequest request;
+  // The agent checks the role again, because the member may have been promoted since it was selected.
+  if (options.role == "replica" && action.before.find(name)->status->role == model::Role::replica) request.role = model::Role::replica;
   request.restart_pending = options.pending && !action.before.find(name)->status->pending_restart_reason.contains("server_version");
   auto answer =
       action.send(*endpoint, "POST", "/restart", wire::format_restart_request(request), from_seconds(options.timeout_s));
@@ -367,13 +369,15 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
   if (!names->empty()) {
     if (auto able = check_restartable(action, *names); !able) return tl::unexpected(able.error());
     warn_of_missing(action, *names);
-    warn_of_unlocked_primaries(action, *names, "it will not accept writes after the restart");
+    warn_of_unlocked_primaries(action, *names, action.before.leader ? "its writes will be lost" : "it will not accept writes after the restart");
     const RestartPlan plan = plan_restart(action.before, *names, options.pending);
     if (plan.hand_over) warn_of_unlogged_tables(action);
     steps.push_back(fmt::format("would restart {}\n", plan.describe()));
     questions.push_back(restart_question(plan));
   }
-  if (steps.empty()) {
+  if (steps.empty() && !options.pending && !options.role.empty()) {
+    context.progress.warn(fmt::format("no member to restart: no selected member is known to have the role {}", options.role));
+  } else if (steps.empty()) {
     context.progress.say("no member to restart");
   } else if (context.progress.dry_run()) {
     context.progress.plan(join(steps, ""));

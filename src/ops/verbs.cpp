@@ -32,6 +32,7 @@ class Action {
   }
   [[nodiscard]] bool roles_are_unknown() const;
   [[nodiscard]] bool is_applicable(const std::string& name) const;
+  [[nodiscard]] std::string primary_name() const;  // empty if it is unknown
   [[nodiscard]] const MemberSight* select_replica() const;
   void tell(const std::string& line) const;
   void watch_failover(const client::WriteProbe* probe);
@@ -57,12 +58,21 @@ bool Action::is_applicable(const std::string& name) const {
   return !is_down(name) && !is_frozen(name);
 }
 
+std::string Action::primary_name() const {
+  if (before_.leader) return *before_.leader;
+  std::vector<std::string> primaries;
+  for (const MemberSight& member : before_.members) {
+    if (before_.members.size() == 1 || is_unlocked_primary(before_, member)) primaries.push_back(member.name);
+  }
+  return primaries.size() == 1 ? primaries.front() : "";
+}
+
 // Prefers a member that responds. Without a leader, a running member that does not respond may be the primary.
 const MemberSight* Action::select_replica() const {
   const MemberSight* unresponsive = nullptr;
   for (const MemberSight& member : before_.members) {
     const std::string& name = member.name;
-    if (name == before_.leader || !is_local_member(name) || !is_applicable(name) || is_unlocked_primary(before_, member)) continue;
+    if (name == primary_name() || !is_local_member(name) || !is_applicable(name) || is_unlocked_primary(before_, member)) continue;
     if (member.status || is_down(name) || is_frozen(name)) return &member;
     if (before_.leader && unresponsive == nullptr) unresponsive = &member;
   }
@@ -83,15 +93,14 @@ Outcome<std::string> Action::resolve_one(const std::string& what) {
                    fmt::format("pgdba {}{} MEMBER   with one of: {}", deploy::infinitive(options_.verb), target_.flag(), join(before_.names(), ", ")));
   }
   if (wants_primary) {
-    if (auto name = services_.resolve(before_.leader.value_or("")); !name) return name;
-    if (before_.leader && is_local_member(*before_.leader)) {
-      const char* state = is_down(*before_.leader) ? "down" : is_frozen(*before_.leader) ? "frozen" : "running";
-      if (wakes && !is_applicable(*before_.leader))
-        return give_up(Exit::usage, fmt::format("the primary is {}, and it is {}", *before_.leader, state),
-                       fmt::format("pgdba {}   for everything that is down", deploy::infinitive(options_.verb)));
-      return *before_.leader;
-    }
-    return give_up(Exit::failed, "there is no primary now", "pgdba status" + target_.flag());
+    const std::string primary = primary_name();
+    if (auto name = services_.resolve(primary); !name) return name;
+    if (!is_local_member(primary)) return give_up(Exit::failed, "there is no primary now", "pgdba status" + target_.flag());
+    if (!wakes || is_applicable(primary)) return primary;
+    if (is_down(primary)) return give_up(Exit::usage, fmt::format("the primary is {}, and it is down", primary), "pgdba start" + target_.flag());
+    if (is_frozen(primary)) return give_up(Exit::usage, fmt::format("the primary is {}, and it is frozen", primary), "pgdba thaw" + target_.flag());
+    return give_up(Exit::usage, fmt::format("the primary is {}, and it is running", primary),
+                   fmt::format("pgdba {}   for everything that is down", deploy::infinitive(options_.verb)));
   }
   if (what == "replica") {
     if (const MemberSight* member = select_replica()) return member->name;
@@ -99,6 +108,7 @@ Outcome<std::string> Action::resolve_one(const std::string& what) {
       if (auto name = services_.resolve(member.name); !name && member.name != before_.leader) return name;
     }
     if (options_.verb == deploy::Verb::thaw) return give_up(Exit::failed, "no replica is frozen", "pgdba status" + target_.flag());
+    if (!wakes && !before_.leader) return give_up(Exit::failed, "no replica has responded", "pgdba status" + target_.flag());
     return give_up(Exit::failed, wakes ? "no replica is down" : "no replica is running", "pgdba status" + target_.flag());
   }
   names.insert(names.end(), {"primary", "replica", "etcd-leader", "all"});

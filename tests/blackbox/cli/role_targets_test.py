@@ -1,4 +1,7 @@
 """`restart --role replica` restarted a primary that had lost the leader lock, and other commands resolved roles to the wrong member."""
+import os
+import pty
+
 from harness.waiting import wait_until
 
 
@@ -26,6 +29,7 @@ def test_a_primary_that_lost_the_lock_is_not_a_replica(fresh):
     wait_until("no leader", 60, lambda: fresh.run("status", "--timeout", 10, "--name", fresh.name, code=None).code == 1)
     assert primary.name not in dry_run(fresh, "cluster", "restart", "--role", "replica").out
     assert primary.name not in dry_run(fresh, "kill", "replica").out
+    assert dry_run(fresh, "kill", "primary").out == f"would kill {primary.name}\n"
     assert f"without the leader lock: {primary.name}" in dry_run(fresh, "cluster", "restart", "--role", "primary", code=3).err
     assert "will not accept writes" in dry_run(fresh, "cluster", "restart", primary.name).err
 
@@ -40,3 +44,30 @@ def test_a_member_that_was_promoted_by_hand_is_neither_the_leader_nor_a_replica(
     wait_until("a warning", 30, lambda: "its writes will be lost" in dry_run(fresh, "cluster", "reinit", promoted.name).err)
     assert promoted.name not in dry_run(fresh, "cluster", "restart", "--role", "replica").out
     assert promoted.name not in dry_run(fresh, "kill", "replica").out
+    assert "its writes will be lost" in dry_run(fresh, "cluster", "restart").err
+    assert "warning: no member to restart" in dry_run(fresh, "cluster", "restart", promoted.name, "--role", "replica").err
+
+
+def test_a_replica_that_is_promoted_after_its_selection_is_not_restarted(fresh):
+    replica = fresh.replicas()[0]
+    keyboard, terminal = pty.openpty()
+    with fresh.popen("cluster", "restart", "--role", "replica", "--name", fresh.name, stdin=terminal) as restart:
+        os.close(terminal)
+        with open(keyboard, "wb", buffering=0) as keys:
+            while restart.stderr.read(1) not in ("?", ""):
+                pass
+            fresh.run("cluster", "switchover", "--candidate", replica.name, "--name", fresh.name, "--yes")
+            started = fresh.wait_healthy().sql("select pg_postmaster_start_time()")
+            keys.write(b"y\n")
+            errors = restart.communicate(timeout=120)[1]
+    assert restart.returncode == 1 and "restart conditions are not satisfied" in errors, errors
+    assert replica.sql("select pg_postmaster_start_time()") == started
+
+
+def test_the_only_member_is_the_primary(make_cluster):
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    primary = cluster.primary()
+    cluster.run("stop", "primary", "--name", cluster.name)
+    assert "no replica is down" in dry_run(cluster, "start", "replica", code=1).err
+    assert dry_run(cluster, "start", "primary").out == f"would start {primary.name}\n"
