@@ -64,7 +64,8 @@ FullSight LocalDeployment::query_members(Rest& rest, Duration timeout, std::opti
     if (machine && std::ranges::any_of(machine->nodes, is_stopped)) member.endpoint.clear();
   }
   FullSight out{client::observe(rest, running, timeout), std::move(machine), {}, true};
-  out.down = out.sight.answers == 0 && (!out.machine || std::ranges::none_of(out.machine->nodes, &MachineSight::Part::running));
+  out.down = out.sight.answers == 0 &&
+             (!out.machine || std::ranges::none_of(out.machine->nodes, &MachineSight::Part::running));
   for (MemberSight& member : out.sight.members) {
     const auto* node = cluster_.find_node(member.name);
     if (!node) continue;
