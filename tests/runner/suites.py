@@ -95,7 +95,8 @@ LONG_SIMULATIONS = [
     [simulation("5,000 simulator seeds with failsafe mode", "--focus failsafe --seeds 5000"),
      simulation("2,000 simulator seeds with Patroni members", "--focus patroni --seeds 2000"),
      simulation("100,000 simulator seeds of major upgrades", "--upgrade --seeds 100000")],
-    [simulation("10,000 simulator seeds with transaction recovery", "--focus recovery --seeds 10000"),
+    [simulation("5,000 simulator seeds with transaction recovery", "--focus recovery --first 1 --seeds 5000")],
+    [simulation("5,000 more simulator seeds with transaction recovery", "--focus recovery --first 5001 --seeds 5000"),
      simulation("2,000 simulator seeds with two members", "--focus pair --seeds 2000")],
 ]
 POSTGRES_VERSIONS = range(13, 20)
