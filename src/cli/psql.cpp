@@ -13,6 +13,7 @@
 #include "base/text.h"
 #include "cli/commands.h"
 #include "deploy/common/programs.h"
+#include "ops/action.h"
 #include "os/packages.h"
 
 namespace pgdba::cli {
@@ -35,17 +36,25 @@ bool may_run(const std::string& program) {
   }
 }
 
-// Puts the leader first, or last for `replica`: target_session_attrs can neither select a standby leader nor reject a
-// primary without the leader lock. Returns whether the leader is a standby leader.
-bool order_hosts(CommandContext& context, const Deployment& deployment, bool replica, std::vector<net::PgTarget>& hosts) {
+// target_session_attrs can neither select a standby leader nor reject a primary without the leader lock. Therefore the
+// leader comes first, or last for `replica`, and other primaries are removed. Returns whether the leader is a standby leader.
+bool select_hosts(CommandContext& context, const Deployment& deployment, bool replica, std::vector<net::PgTarget>& hosts) {
   const Target& target = deployment.target();
   client::Rest rest(context.loop, target.credentials, target.tls);
-  Sight sight = client::observe(rest, target, 500ms);
-  if (!sight.leader) sight = client::observe(rest, target, client::kSlowMemberTimeout);
-  if (sight.leader_sight() == nullptr) return false;
-  const net::PgTarget leader = deployment.member_connection(sight, static_cast<size_t>(sight.leader_sight() - sight.members.data())).target;
-  std::ranges::stable_partition(hosts, [&](const net::PgTarget& host) { return (host.host == leader.host && host.port == leader.port) != replica; });
-  return sight.standby_cluster();
+  Sight status = client::observe(rest, target, 500ms);
+  if (!status.leader) status = client::observe(rest, target, client::kSlowMemberTimeout);
+  for (size_t index = 0; index < status.members.size(); ++index) {
+    const MemberSight& member = status.members[index];
+    const net::PgTarget address = deployment.member_connection(status, index).target;
+    const auto is_member = [&](const net::PgTarget& host) { return host.host == address.host && host.port == address.port; };
+    if (status.leader == member.name) {
+      std::ranges::stable_partition(hosts, [&](const net::PgTarget& host) { return is_member(host) != replica; });
+    } else if (status.pause && ops::is_unlocked_primary(status, member)) {
+      context.terminal.warn(fmt::format("{} runs as a primary without the leader lock: writes to it may be lost", member.name));
+      if (status.leader && hosts.size() > 1) std::erase_if(hosts, is_member);
+    }
+  }
+  return status.standby_cluster();
 }
 
 // libpq 13 cannot select a standby, so only the members that are replicating now are listed.
@@ -122,7 +131,7 @@ Done psql(CommandContext& context, const PsqlOptions& options) {
   if (!launch->warning.empty() && context.terminal.interactive() && ::isatty(STDERR_FILENO) != 0) context.terminal.warn(launch->warning);
   const std::string own = launch->bin_dir + "/psql";
   const std::string program = !launch->bin_dir.empty() && may_run(own) ? own : "psql";
-  const bool standby = order_hosts(context, **found, options.replica, launch->connections.members);
+  const bool standby = select_hosts(context, **found, options.replica, launch->connections.members);
   const int major = program == own && launch->pg_major != 0 ? launch->pg_major : major_of_psql(program);
   const bool selects_roles = pg_has(major, PgFeature::session_attrs_primary_standby);
   const bool lists_replicas = options.replica && !standby && !selects_roles;

@@ -1,12 +1,23 @@
 """`restart --role replica` restarted a primary that had lost the leader lock, and other commands resolved roles to the wrong member."""
 import os
 import pty
+import select
+import signal
 
 from harness.waiting import wait_until
 
 
 def dry_run(cluster, *command, code=0):
     return cluster.run(*command, "--name", cluster.name, "--dry-run", code=code)
+
+
+def replicas_to_restart(cluster):
+    plan = dry_run(cluster, "cluster", "restart", "--role", "replica").out
+    return {node for node in cluster.nodes.values() if node.name in plan}
+
+
+def connect_with_psql(cluster, code=0):
+    return cluster.run("psql", "--name", cluster.name, "--", "-Atc", "show port", code=code)
 
 
 def test_start_and_thaw_select_the_member_that_needs_them(fresh):
@@ -23,11 +34,12 @@ def test_start_and_thaw_select_the_member_that_needs_them(fresh):
 
 
 def test_a_primary_that_lost_the_lock_is_not_a_replica(fresh):
-    primary = fresh.primary()
+    primary, replicas = fresh.primary(), fresh.replicas()
     fresh.run("cluster", "pause", "--name", fresh.name, "--yes")
     fresh.run("kill", "etcd1", "etcd2", "etcd3", "--name", fresh.name)
     wait_until("no leader", 60, lambda: fresh.run("status", "--timeout", 10, "--name", fresh.name, code=None).code == 1)
-    assert primary.name not in dry_run(fresh, "cluster", "restart", "--role", "replica").out
+    assert replicas_to_restart(fresh) == set(replicas)
+    assert f"{primary.name} runs as a primary without the leader lock" in connect_with_psql(fresh).err
     assert primary.name not in dry_run(fresh, "kill", "replica").out
     assert dry_run(fresh, "kill", "primary").out == f"would kill {primary.name}\n"
     assert f"without the leader lock: {primary.name}" in dry_run(fresh, "cluster", "restart", "--role", "primary", code=3).err
@@ -40,12 +52,18 @@ def test_a_member_that_was_promoted_by_hand_is_neither_the_leader_nor_a_replica(
     leader = fresh.wait_healthy()
     fresh.run("cluster", "pause", "--name", fresh.name, "--yes")
     assert promoted.sql("select pg_promote()", 60)[0] == "t"
-    assert fresh.run("psql", "--name", fresh.name, "--", "-Atc", "show port").out.strip() == leader.sql("show port")[0]
+    assert connect_with_psql(fresh).out.strip() == leader.sql("show port")[0]
     wait_until("a warning", 30, lambda: "its writes will be lost" in dry_run(fresh, "cluster", "reinit", promoted.name).err)
-    assert promoted.name not in dry_run(fresh, "cluster", "restart", "--role", "replica").out
+    assert replicas_to_restart(fresh) == set(fresh.nodes.values()) - {leader, promoted}
     assert promoted.name not in dry_run(fresh, "kill", "replica").out
     assert "its writes will be lost" in dry_run(fresh, "cluster", "restart").err
     assert "warning: no member to restart" in dry_run(fresh, "cluster", "restart", promoted.name, "--role", "replica").err
+    postmaster = leader.postmaster()
+    postmaster.send(signal.SIGSTOP)
+    try:
+        assert "timeout expired" in connect_with_psql(fresh, code=2).err
+    finally:
+        postmaster.send(signal.SIGCONT)
 
 
 def test_a_replica_that_is_promoted_after_its_selection_is_not_restarted(fresh):
@@ -54,8 +72,7 @@ def test_a_replica_that_is_promoted_after_its_selection_is_not_restarted(fresh):
     with fresh.popen("cluster", "restart", "--role", "replica", "--name", fresh.name, stdin=terminal) as restart:
         os.close(terminal)
         with open(keyboard, "wb", buffering=0) as keys:
-            while restart.stderr.read(1) not in ("?", ""):
-                pass
+            wait_until("the prompt", 60, lambda: select.select([restart.stderr], [], [], 0)[0] and b"?" in os.read(restart.stderr.fileno(), 4096))
             fresh.run("cluster", "switchover", "--candidate", replica.name, "--name", fresh.name, "--yes")
             started = fresh.wait_healthy().sql("select pg_postmaster_start_time()")
             keys.write(b"y\n")
