@@ -86,4 +86,9 @@ std::string best_endpoint(const Sight& sight) {
   return {};
 }
 
+bool leads_or_is_primary(const Sight& status, const std::string& name) {
+  const MemberSight* member = status.find(name);
+  return status.leader == name || (member != nullptr && member->status && member->status->primary);
+}
+
 }  // namespace pgdba::client

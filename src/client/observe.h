@@ -28,6 +28,9 @@ std::string member_name(const std::string& origin, const wire::NodeStatus& statu
 Sight compose(const std::vector<Registered::Member>& expected, const std::vector<MemberAnswers>& answers, WallTime now,
               bool all_expected = false);
 
+// In a paused cluster, a primary can run without the leader lock.
+bool leads_or_is_primary(const Sight& status, const std::string& name);
+
 // For a status that decides what a command changes: a busy member must not be mistaken for an absent one.
 inline constexpr Duration kSlowMemberTimeout = 2s;
 

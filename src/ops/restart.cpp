@@ -10,6 +10,7 @@
 #include "ops/move.h"
 #include "ops/restart_pending.h"
 #include "ops/restart_plan.h"
+#include "ops/restart_roles.h"
 #include "ops/restart_updates.h"
 #include "ops/unlogged_tables.h"
 #include "wire/json_value.h"
@@ -78,6 +79,7 @@ Exit summary(size_t done, size_t wanted) {
 Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, const std::string& name) {
   auto endpoint = endpoint_of(action, name);
   if (!endpoint) return tl::unexpected(endpoint.error());
+  if (auto permitted = check_role_before_restart(action, options, name); !permitted) return permitted;
   auto started = action.before.find(name)->status->postmaster_start_time;
   bool leads = action.before.leader == name;
   const auto probe = leads && !action.before.standby_cluster() ? action.deployment->start_write_probe() : nullptr;
@@ -286,7 +288,8 @@ void warn_of_missing(ClusterAction& action, const std::vector<std::string>& name
   if (action.before.standby_cluster()) return;
   for (const MemberSight& member : action.before.members) {
     if (member.name == action.before.leader || back_in(action.before, member.name) || names == std::vector{member.name}) continue;
-    action.progress().warn(fmt::format("{} is {}: writes may have to wait while another member restarts", member.name, member.state));
+    const std::string state = member.state == "running" ? "not streaming" : member.state;
+    action.progress().warn(fmt::format("{} is {}: writes may have to wait while another member restarts", member.name, state));
   }
 }
 
@@ -369,7 +372,8 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
   if (!names->empty()) {
     if (auto able = check_restartable(action, *names); !able) return tl::unexpected(able.error());
     warn_of_missing(action, *names);
-    warn_of_unlocked_primaries(action, *names, action.before.leader ? "its writes will be lost" : "it will not accept writes after the restart");
+    warn_of_unlocked_primaries(action, *names, action.before.leader ? "its writes will be lost" :
+                               "it will not accept writes after the restart, and may lose some if another member becomes the leader");
     const RestartPlan plan = plan_restart(action.before, *names, options.pending);
     if (plan.hand_over) warn_of_unlogged_tables(action);
     steps.push_back(fmt::format("would restart {}\n", plan.describe()));

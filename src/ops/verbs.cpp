@@ -60,9 +60,11 @@ bool Action::is_applicable(const std::string& name) const {
 
 std::string Action::primary_name() const {
   if (before_.leader) return *before_.leader;
+  if (before_.members.size() == 1) return before_.members.front().name;
   std::vector<std::string> primaries;
   for (const MemberSight& member : before_.members) {
-    if (before_.members.size() == 1 || is_unlocked_primary(before_, member)) primaries.push_back(member.name);
+    if (!member.status && !(is_local_member(member.name) && is_down(member.name))) return "";  // it may be a primary too
+    if (is_unlocked_primary(before_, member)) primaries.push_back(member.name);
   }
   return primaries.size() == 1 ? primaries.front() : "";
 }
@@ -88,13 +90,14 @@ Outcome<std::string> Action::resolve_one(const std::string& what) {
   if (auto name = services_.resolve(what); !name || std::ranges::count(names, *name) > 0) return name;
   bool wakes = options_.verb == deploy::Verb::start || options_.verb == deploy::Verb::thaw;
   const bool wants_primary = what == "primary" || what == "leader";
-  if (!wakes && (wants_primary || what == "replica") && roles_are_unknown()) {
-    return give_up(Exit::failed, "could not determine the primary: no member has responded",
-                   fmt::format("pgdba {}{} MEMBER   with one of: {}", deploy::infinitive(options_.verb), target_.flag(), join(before_.names(), ", ")));
-  }
+  const std::string by_name =
+      fmt::format("pgdba {}{} MEMBER   with one of: {}", deploy::infinitive(options_.verb), target_.flag(), join(before_.names(), ", "));
+  if (!wakes && (wants_primary || what == "replica") && roles_are_unknown())
+    return give_up(Exit::failed, "could not determine the primary: no member has responded", by_name);
   if (wants_primary) {
     const std::string primary = primary_name();
     if (auto name = services_.resolve(primary); !name) return name;
+    if (primary.empty()) return give_up(Exit::failed, "could not determine the primary: no member holds the leader lock", by_name);
     if (!is_local_member(primary)) return give_up(Exit::failed, "there is no primary now", "pgdba status" + target_.flag());
     if (!wakes || is_applicable(primary)) return primary;
     if (is_down(primary)) return give_up(Exit::usage, fmt::format("the primary is {}, and it is down", primary), "pgdba start" + target_.flag());
@@ -149,7 +152,9 @@ Outcome<std::vector<std::string>> Action::resolve() {
 void Action::watch_failover(const client::WriteProbe* probe) {
   const std::string& old = *before_.leader;
   double ttl = services_.ttl_s();
-  auto give_up = context_.loop.after(from_seconds(ttl + 7));
+  // An asynchronous failover can take twice the lifetime of the lock.
+  const bool asynchronous = !before_.pause && std::ranges::none_of(before_.members, &MemberSight::in_sync);
+  auto give_up = context_.loop.after(from_seconds((asynchronous ? 2 * ttl : ttl) + 7));
   std::string leader;
   while (leader.empty() && context_.loop.now() < give_up) {
     Sight sight = deployment_.status(rest_, client::kSlowMemberTimeout).sight;

@@ -26,7 +26,7 @@ Outcome<void> stop_in_order(Context& context, const ComposeDeployment& deploymen
   Rest rest(context.loop, deployment.target().credentials, deployment.target().tls);
   Sight sight = deployment.quick_status(rest, client::kSlowMemberTimeout).sight;
   std::vector<std::string> replicas, leaders, etcd, etcd_leader;
-  for (const auto& node : cluster.nodes) (sight.leader == node.name ? leaders : replicas).push_back(node.name);
+  for (const auto& node : cluster.nodes) (client::leads_or_is_primary(sight, node.name) ? leaders : replicas).push_back(node.name);
   for (const auto& member : cluster.etcd) etcd.push_back(member.name);
   // It would wait for seconds to hand over to others that are just leaving, too.
   if (std::string leader = etcd_leader_of(containers, etcd); !leader.empty()) {

@@ -62,7 +62,7 @@ Outcome<std::string> Containers::act(Verb verb, const std::string& name) {
   if ((verb == Verb::stop || verb == Verb::kill) && down)
     return fmt::format("{} was not running; it stays down until `pgdba start {}`", name, name);
   if ((verb == Verb::freeze || verb == Verb::thaw) && down) {
-    return give_up(Exit::failed, fmt::format("{} is not running, so it cannot be {}", name, past(verb)),
+    return give_up(Exit::failed, fmt::format("cannot {} {}: it is not running", infinitive(verb), name),
                    fmt::format("pgdba start{} {}", flag_, name));
   }
   if ((verb == Verb::freeze && frozen) || (verb == Verb::thaw && !frozen))

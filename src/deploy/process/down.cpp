@@ -52,7 +52,7 @@ Outcome<void> end_in_order(Context& context, const DownOptions& options, const D
   Rest rest(context.loop, deployment.target().credentials, deployment.target().tls);
   FullSight seen = deployment.status(rest, client::kSlowMemberTimeout);
   std::vector<std::string> replicas, leaders, etcd, etcd_leader;
-  for (const auto& node : cluster.nodes) (seen.sight.leader == node.name ? leaders : replicas).push_back(node.name);
+  for (const auto& node : cluster.nodes) (client::leads_or_is_primary(seen.sight, node.name) ? leaders : replicas).push_back(node.name);
   // An etcd leader hands over before it ends, and waits for seconds if the others are just leaving, too.
   for (const EtcdSight& member : seen.machine->etcd) (member.leader ? etcd_leader : etcd).push_back(member.name);
   std::vector<std::string> killed;

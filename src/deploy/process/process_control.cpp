@@ -66,7 +66,7 @@ Outcome<std::string> Processes::act(Verb verb, const std::string& name) {
   if (verb == Verb::start) return start(name);
   const bool wakes_or_freezes = verb == Verb::freeze || verb == Verb::thaw;
   if (wakes_or_freezes && is_down(name) && machine_.processes(name).empty()) {
-    return give_up(Exit::failed, fmt::format("{} is not running, so it cannot be {}", name, past(verb)),
+    return give_up(Exit::failed, fmt::format("cannot {} {}: it is not running", infinitive(verb), name),
                    fmt::format("pgdba start{} {}", flag_, name));
   }
   Result<Reached> reached = fail(Errc::bug, "");

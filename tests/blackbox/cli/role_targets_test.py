@@ -1,8 +1,11 @@
 """`restart --role replica` restarted a primary that had lost the leader lock, and other commands resolved roles to the wrong member."""
 import os
 import pty
+import re
 import select
 import signal
+
+import pytest
 
 from harness.waiting import wait_until
 
@@ -44,6 +47,9 @@ def test_a_primary_that_lost_the_lock_is_not_a_replica(fresh):
     assert dry_run(fresh, "kill", "primary").out == f"would kill {primary.name}\n"
     assert f"without the leader lock: {primary.name}" in dry_run(fresh, "cluster", "restart", "--role", "primary", code=3).err
     assert "will not accept writes" in dry_run(fresh, "cluster", "restart", primary.name).err
+    fresh.act("freeze", replicas[0].name)
+    assert "could not determine the primary" in dry_run(fresh, "kill", "primary", code=1).err
+    assert re.findall(r"stopped (pg-.*)", fresh.run("down", "--name", fresh.name, seconds=180).err)[-1] == primary.name
 
 
 def test_a_member_that_was_promoted_by_hand_is_neither_the_leader_nor_a_replica(fresh):
@@ -66,19 +72,42 @@ def test_a_member_that_was_promoted_by_hand_is_neither_the_leader_nor_a_replica(
         postmaster.send(signal.SIGCONT)
 
 
-def test_a_replica_that_is_promoted_after_its_selection_is_not_restarted(fresh):
+def test_a_member_that_was_just_promoted_by_hand_keeps_its_writes(fresh):
+    promoted = fresh.replicas()[0]
+    fresh.run("cluster", "pause", "--name", fresh.name, "--yes")
+    assert promoted.sql("select pg_promote()", 60)[0] == "t"
+    promoted.sql("set synchronous_commit = local; create table written as select 1")
+    restart = fresh.run("cluster", "restart", promoted.name, "--role", "replica", "--name", fresh.name, "--yes", code=None)
+    assert "was not restarted" in restart.err or "no member to restart" in restart.err, restart
+    assert promoted.sql("table written") == ("1",)
+
+
+def test_a_restart_is_refused_in_a_pause_without_a_leader(fresh):
+    """The request waited in the agent, which restarted PostgreSQL after it had become the leader."""
+    primary = fresh.primary()
+    fresh.run("cluster", "pause", "--name", fresh.name, "--yes")
+    fresh.run("stop", primary.name, "--no-wait", "--name", fresh.name)
+    wait_until("no leader", 60, lambda: "no leader" in fresh.run("status", "--timeout", 10, "--name", fresh.name, code=None).out)
+    replica = next(name for name in fresh.nodes if name != primary.name)
+    assert "paused and has no leader" in fresh.run("cluster", "restart", replica, "--timeout", 20, "--name", fresh.name, "--yes", code=3).err
+
+
+@pytest.mark.parametrize("role", ["replica", "primary"])
+def test_a_member_whose_role_changes_after_its_selection_is_not_restarted(fresh, role):
     replica = fresh.replicas()[0]
+    selected, reason = (replica, "has become the leader") if role == "replica" else (fresh.primary(), "is no longer the leader")
     keyboard, terminal = pty.openpty()
-    with fresh.popen("cluster", "restart", "--role", "replica", "--name", fresh.name, stdin=terminal) as restart:
+    with fresh.popen("cluster", "restart", "--role", role, "--name", fresh.name, stdin=terminal) as restart:
         os.close(terminal)
         with open(keyboard, "wb", buffering=0) as keys:
             wait_until("the prompt", 60, lambda: select.select([restart.stderr], [], [], 0)[0] and b"?" in os.read(restart.stderr.fileno(), 4096))
             fresh.run("cluster", "switchover", "--candidate", replica.name, "--name", fresh.name, "--yes")
-            started = fresh.wait_healthy().sql("select pg_postmaster_start_time()")
+            fresh.wait_healthy()
+            started = selected.sql("select pg_postmaster_start_time()")
             keys.write(b"y\n")
             errors = restart.communicate(timeout=120)[1]
-    assert restart.returncode == 1 and "restart conditions are not satisfied" in errors, errors
-    assert replica.sql("select pg_postmaster_start_time()") == started
+    assert restart.returncode == 3 and reason in errors, errors
+    assert selected.sql("select pg_postmaster_start_time()") == started
 
 
 def test_the_only_member_is_the_primary(make_cluster):

@@ -42,6 +42,7 @@ def test_roles_are_not_guessed_when_no_member_responds(cluster):
         for verb, role in (("kill", "replica"), ("stop", "replica"), ("freeze", "replica"), ("kill", "primary")):
             assert "no member has responded" in cluster.run(verb, role, "--name", cluster.name, "--dry-run", code=1).err
         assert cluster.run("status", "--check", "--name", cluster.name, code=3).out.startswith("PGDBA UNKNOWN")
+        assert "could not determine the leader" in cluster.run("psql", "--name", cluster.name, "--", "-c", "select").err
 
 
 def test_commands_see_their_effect_when_members_respond_late(cluster):
