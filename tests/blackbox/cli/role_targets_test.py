@@ -76,10 +76,10 @@ def test_a_member_that_was_just_promoted_by_hand_keeps_its_writes(fresh):
     promoted = fresh.replicas()[0]
     fresh.run("cluster", "pause", "--name", fresh.name, "--yes")
     assert promoted.sql("select pg_promote()", 60)[0] == "t"
-    promoted.sql("set synchronous_commit = local; create table written as select 1")
+    promoted.sql("create table written as select set_config('synchronous_commit', 'local', false)")
     restart = fresh.run("cluster", "restart", promoted.name, "--role", "replica", "--name", fresh.name, "--yes", code=None)
     assert "was not restarted" in restart.err or "no member to restart" in restart.err, restart
-    assert promoted.sql("table written") == ("1",)
+    assert promoted.sql("table written") == ("local",)
 
 
 def test_a_restart_is_refused_in_a_pause_without_a_leader(fresh):
