@@ -37,7 +37,8 @@ bool may_run(const std::string& program) {
 }
 
 // target_session_attrs can neither select a standby leader nor reject a primary without the leader lock. Therefore the
-// leader comes first, or last for `replica`, and is the only host during a pause. Returns whether the leader is a standby leader.
+// leader comes first, or last for `replica`, and during a pause, members that may have been promoted by hand are removed.
+// Returns whether the leader is a standby leader.
 bool select_hosts(CommandContext& context, const Deployment& deployment, bool replica, std::vector<net::PgTarget>& hosts) {
   const Target& target = deployment.target();
   client::Rest rest(context.loop, target.credentials, target.tls);
@@ -49,10 +50,11 @@ bool select_hosts(CommandContext& context, const Deployment& deployment, bool re
     const auto is_member = [&](const net::PgTarget& host) { return host.host == address.host && host.port == address.port; };
     if (status.leader == member.name) {
       std::ranges::stable_partition(hosts, [&](const net::PgTarget& host) { return is_member(host) != replica; });
-      // Any other member may have been promoted by hand, even if its agent has not reported that yet.
-      if (status.pause && !replica && !hosts.empty() && is_member(hosts.front())) hosts.resize(1);
-    } else if (status.pause && ops::is_unlocked_primary(status, member)) {
-      context.terminal.warn(fmt::format("{} runs as a primary without the leader lock: writes to it may be lost", member.name));
+    } else if (status.pause) {
+      const bool is_primary = ops::is_unlocked_primary(status, member);
+      if (is_primary)
+        context.terminal.warn(fmt::format("{} runs as a primary without the leader lock: writes to it may be lost", member.name));
+      if (status.leader && !replica && hosts.size() > 1 && (is_primary || !member.status)) std::erase_if(hosts, is_member);
     }
   }
   if (!status.leader && !replica && status.members.size() > 1) context.terminal.warn("could not determine the leader; connecting to any primary");

@@ -25,6 +25,7 @@ class ClusterAction {
   std::optional<os::ActAs> act;
   Rest rest;
   Sight before;
+  std::vector<std::string> confirmed_primaries;  // primaries without the leader lock of which the operator was warned
 
   [[nodiscard]] const Progress& progress() const { return context.progress; }
   Sight look_again(Duration timeout = client::kSlowMemberTimeout) {

@@ -25,8 +25,9 @@ std::vector<std::string> unlocked_primaries(const Sight& status, std::vector<std
   return names;
 }
 
-void warn_of_unlocked_primaries(const ClusterAction& action, const std::vector<std::string>& names, std::string_view consequence) {
-  for (const std::string& name : unlocked_primaries(action.before, names))
+void warn_of_unlocked_primaries(ClusterAction& action, const std::vector<std::string>& names, std::string_view consequence) {
+  action.confirmed_primaries = unlocked_primaries(action.before, names);
+  for (const std::string& name : action.confirmed_primaries)
     action.progress().warn(fmt::format("{} runs as a primary without the leader lock: {}", name, consequence));
 }
 
@@ -91,6 +92,8 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
   wire::RestartRequest request;
   // The agent checks the role again, because the member may have been promoted since it was selected.
   if (options.role == "replica" && action.before.find(name)->status->role == model::Role::replica) request.role = model::Role::replica;
+  // A paused agent can defer the request, and must drop it soon after this command has given up.
+  if (action.before.pause && action.before.find(name)->status->pgdba) request.timeout = from_seconds(options.timeout_s + 1);
   request.restart_pending = options.pending && !action.before.find(name)->status->pending_restart_reason.contains("server_version");
   auto answer =
       action.send(*endpoint, "POST", "/restart", wire::format_restart_request(request), from_seconds(options.timeout_s));
@@ -109,6 +112,8 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
                    action.status_command());
   action.context.progress.phase(fmt::format("{} restarted{}{}", name, after->leader == name ? " and is the leader" : "",
                                             gap_text(probe.get())));
+  if (after->leader && after->leader != name && (leads || !action.before.leader))
+    action.progress().warn(fmt::format("{} became the leader during the restart", *after->leader));
   return {};
 }
 
@@ -288,6 +293,7 @@ void warn_of_missing(ClusterAction& action, const std::vector<std::string>& name
   if (action.before.standby_cluster()) return;
   for (const MemberSight& member : action.before.members) {
     if (member.name == action.before.leader || back_in(action.before, member.name) || names == std::vector{member.name}) continue;
+    if (!action.before.leader && is_unlocked_primary(action.before, member)) continue;
     const std::string state = member.state == "running" ? "not streaming" : member.state;
     action.progress().warn(fmt::format("{} is {}: writes may have to wait while another member restarts", member.name, state));
   }
@@ -388,6 +394,7 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
   } else {
     if (auto sure = context.progress.confirm(join(questions, " ")); !sure) return tl::unexpected(sure.error());
     context.progress.restart_clock();
+    if (auto same = check_selected_leader(action, options); !same) return tl::unexpected(same.error());
     if (auto done = apply_restarts(action, options, updates, *names); !done) return tl::unexpected(done.error());
   }
   if (auto verified = updates.verify(); !verified) return tl::unexpected(verified.error());

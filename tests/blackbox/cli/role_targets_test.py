@@ -23,6 +23,19 @@ def connect_with_psql(cluster, code=0):
     return cluster.run("psql", "--name", cluster.name, "--", "-Atc", "show port", code=code)
 
 
+def restart_after(cluster, event, *arguments):
+    """Calls `event` while `cluster restart` waits for confirmation. Returns the exit code and the later messages."""
+    keyboard, terminal = pty.openpty()
+    with cluster.popen("cluster", "restart", *arguments, "--name", cluster.name, stdin=terminal) as restart:
+        os.close(terminal)
+        with open(keyboard, "wb", buffering=0) as keys:
+            wait_until("the prompt", 60, lambda: select.select([restart.stderr], [], [], 0)[0] and b"?" in os.read(restart.stderr.fileno(), 4096))
+            event()
+            keys.write(b"y\n")
+            errors = restart.communicate(timeout=120)[1]
+    return restart.returncode, errors
+
+
 def test_start_and_thaw_select_the_member_that_needs_them(fresh):
     leader, (first, second) = fresh.primary(), fresh.replicas()
     fresh.run("cluster", "pause", "--name", fresh.name, "--yes")
@@ -72,14 +85,30 @@ def test_a_member_that_was_promoted_by_hand_is_neither_the_leader_nor_a_replica(
         postmaster.send(signal.SIGCONT)
 
 
-def test_a_member_that_was_just_promoted_by_hand_keeps_its_writes(fresh):
-    promoted = fresh.replicas()[0]
-    fresh.run("cluster", "pause", "--name", fresh.name, "--yes")
-    assert promoted.sql("select pg_promote()", 60)[0] == "t"
-    promoted.sql("create table written as select set_config('synchronous_commit', 'local', false)")
-    restart = fresh.run("cluster", "restart", promoted.name, "--role", "replica", "--name", fresh.name, "--yes", code=None)
-    assert "was not restarted" in restart.err or "no member to restart" in restart.err, restart
+@pytest.mark.parametrize("was_leader", [False, True])
+def test_a_member_that_was_just_promoted_by_hand_keeps_its_writes(fresh, was_leader):
+    promoted = fresh.primary() if was_leader else fresh.replicas()[0]
+
+    def promote():
+        if was_leader:
+            fresh.run("cluster", "switchover", "--name", fresh.name, "--yes")
+            fresh.wait_healthy()
+        fresh.run("cluster", "pause", "--name", fresh.name, "--yes")
+        assert promoted.sql("select pg_promote()", 60)[0] == "t"
+        promoted.sql("create table written as select set_config('synchronous_commit', 'local', false)")
+
+    code, errors = restart_after(fresh, promote, promoted.name)
+    assert code == 3 and "it now runs as a primary" in errors, errors
     assert promoted.sql("table written") == ("local",)
+
+
+def test_a_restart_in_a_pause_reports_the_leader(fresh):
+    primary = fresh.primary()
+    fresh.run("cluster", "pause", "--name", fresh.name, "--yes")
+    primary.postmaster().send(signal.SIGINT)
+    wait_until("PostgreSQL has stopped", 60, lambda: not primary.postmaster())
+    messages = fresh.run("cluster", "restart", primary.name, "--name", fresh.name, "--yes").err
+    assert re.search(f"{fresh.primary().name} (became|restarted and is) the leader", messages), messages
 
 
 def test_a_restart_is_refused_in_a_pause_without_a_leader(fresh):
@@ -96,18 +125,16 @@ def test_a_restart_is_refused_in_a_pause_without_a_leader(fresh):
 def test_a_member_whose_role_changes_after_its_selection_is_not_restarted(fresh, role):
     replica = fresh.replicas()[0]
     selected, reason = (replica, "has become the leader") if role == "replica" else (fresh.primary(), "is no longer the leader")
-    keyboard, terminal = pty.openpty()
-    with fresh.popen("cluster", "restart", "--role", role, "--name", fresh.name, stdin=terminal) as restart:
-        os.close(terminal)
-        with open(keyboard, "wb", buffering=0) as keys:
-            wait_until("the prompt", 60, lambda: select.select([restart.stderr], [], [], 0)[0] and b"?" in os.read(restart.stderr.fileno(), 4096))
-            fresh.run("cluster", "switchover", "--candidate", replica.name, "--name", fresh.name, "--yes")
-            fresh.wait_healthy()
-            started = selected.sql("select pg_postmaster_start_time()")
-            keys.write(b"y\n")
-            errors = restart.communicate(timeout=120)[1]
-    assert restart.returncode == 3 and reason in errors, errors
-    assert selected.sql("select pg_postmaster_start_time()") == started
+    postmasters = []
+
+    def switch_over():
+        fresh.run("cluster", "switchover", "--candidate", replica.name, "--name", fresh.name, "--yes")
+        fresh.wait_healthy()
+        postmasters.append(selected.postmaster().pid)
+
+    code, errors = restart_after(fresh, switch_over, "--role", role)
+    assert code == 3 and reason in errors, errors
+    assert postmasters == [selected.postmaster().pid]
 
 
 def test_the_only_member_is_the_primary(make_cluster):
