@@ -92,8 +92,8 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
   wire::RestartRequest request;
   // The agent checks the role again, because the member may have been promoted since it was selected.
   if (options.role == "replica" && action.before.find(name)->status->role == model::Role::replica) request.role = model::Role::replica;
-  // A paused agent can defer the request, and must drop it soon after this command has given up.
-  if (action.before.pause && action.before.find(name)->status->pgdba) request.timeout = from_seconds(options.timeout_s + 1);
+  // The agent can defer the request, and must drop it soon after this command has given up.
+  if (action.before.find(name)->status->pgdba) request.timeout = from_seconds(options.timeout_s + 1);
   request.restart_pending = options.pending && !action.before.find(name)->status->pending_restart_reason.contains("server_version");
   auto answer =
       action.send(*endpoint, "POST", "/restart", wire::format_restart_request(request), from_seconds(options.timeout_s));
@@ -112,7 +112,7 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
                    action.status_command());
   action.context.progress.phase(fmt::format("{} restarted{}{}", name, after->leader == name ? " and is the leader" : "",
                                             gap_text(probe.get())));
-  if (after->leader && after->leader != name && (leads || !action.before.leader))
+  if ((leads || !action.before.leader) && after->leader && after->leader != name && !client::leads_or_is_primary(action.before, *after->leader))
     action.progress().warn(fmt::format("{} became the leader during the restart", *after->leader));
   return {};
 }

@@ -13,6 +13,10 @@ namespace {
 constexpr Duration kRoleReportDelay = 1500ms;
 constexpr Duration kEtcdContactTimeout = 5s;
 
+bool selects_leader(const MembersOptions& options) {
+  return !options.role.empty() && options.role != "replica";
+}
+
 // A paused agent defers a restart while etcd has no leader key. If etcd is unreachable, it uses the last known leader.
 bool defers_restart(ClusterAction& action, const MemberSight& member) {
   if (!member.status->pgdba || !member.status->pause || !member.status->cluster_unlocked) return false;
@@ -28,7 +32,7 @@ bool defers_restart(ClusterAction& action, const MemberSight& member) {
 
 Outcome<void> check_selected_leader(ClusterAction& action, const MembersOptions& options) {
   const auto& leader = action.before.leader;
-  if (options.role.empty() || options.role == "replica" || !leader || action.look_again().leader == leader) return {};
+  if (!selects_leader(options) || !leader || action.look_again().leader == leader) return {};
   return give_up(Exit::refused, fmt::format("{} was not restarted: it is no longer the leader", *leader),
                  action.status_command());
 }
@@ -55,6 +59,9 @@ Outcome<void> check_role_before_restart(ClusterAction& action, const MembersOpti
   }
   if (options.role == "replica" && status.leader == name)
     return refuse(Exit::refused, "it has become the leader", action.status_command());
+  // With --pending, the command may have demoted the leader itself.
+  if (selects_leader(options) && !options.pending && status.leader != name)
+    return refuse(Exit::refused, "it is no longer the leader", action.status_command());
   return {};
 }
 

@@ -12,7 +12,7 @@ namespace pgdba::ops {
 // Fails if --role selected the leader and that member has lost the lock since action.before.
 Outcome<void> check_selected_leader(ClusterAction& action, const MembersOptions& options);
 
-// Fails if `name` has become a primary that must not be restarted, or if its agent would defer the restart.
+// Fails if the role of `name` has changed so that it must not be restarted, or if its agent would defer the restart.
 // In a paused cluster, this takes more than a second.
 Outcome<void> check_role_before_restart(ClusterAction& action, const MembersOptions& options, const std::string& name);
 

@@ -23,13 +23,17 @@ def connect_with_psql(cluster, code=0):
     return cluster.run("psql", "--name", cluster.name, "--", "-Atc", "show port", code=code)
 
 
+def wait_for_message(process, text):
+    wait_until(f"the message {text}", 60, lambda: select.select([process.stderr], [], [], 0)[0] and text in os.read(process.stderr.fileno(), 4096))
+
+
 def restart_after(cluster, event, *arguments):
     """Calls `event` while `cluster restart` waits for confirmation. Returns the exit code and the later messages."""
     keyboard, terminal = pty.openpty()
     with cluster.popen("cluster", "restart", *arguments, "--name", cluster.name, stdin=terminal) as restart:
         os.close(terminal)
         with open(keyboard, "wb", buffering=0) as keys:
-            wait_until("the prompt", 60, lambda: select.select([restart.stderr], [], [], 0)[0] and b"?" in os.read(restart.stderr.fileno(), 4096))
+            wait_for_message(restart, b"?")
             event()
             keys.write(b"y\n")
             errors = restart.communicate(timeout=120)[1]
@@ -135,6 +139,20 @@ def test_a_member_whose_role_changes_after_its_selection_is_not_restarted(fresh,
     code, errors = restart_after(fresh, switch_over, "--role", role)
     assert code == 3 and reason in errors, errors
     assert postmasters == [selected.postmaster().pid]
+
+
+def test_a_leader_that_is_demoted_during_the_check_of_its_role_is_not_restarted(fresh):
+    replica = fresh.replicas()[0]
+    fresh.run("cluster", "pause", "--name", fresh.name, "--yes")
+    with fresh.popen("cluster", "restart", "--role", "primary", "--name", fresh.name, "--yes") as restart:
+        wait_for_message(restart, b"checking the role")
+        restart.send_signal(signal.SIGSTOP)
+        try:
+            fresh.run("cluster", "switchover", "--candidate", replica.name, "--name", fresh.name, "--yes")
+        finally:
+            restart.send_signal(signal.SIGCONT)
+        errors = restart.communicate(timeout=120)[1]
+    assert restart.returncode == 3 and "is no longer the leader" in errors, errors
 
 
 def test_the_only_member_is_the_primary(make_cluster):
