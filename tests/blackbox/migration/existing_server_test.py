@@ -77,6 +77,7 @@ def test_reload_before_the_first_restart(site):
     site.start("node1")
     agent = site.agent("node1")
     site.wait_leader("node1")
+    wait_until("the agent has configured the server", 30, lambda: site.sql("node1", "show pgdba.ha_config")[0])
     reload = lambda: http(f"http://127.0.0.1:{agent.rest}/reload", "POST", '{"wait_ms": 50000}', seconds=60)
     code, text = reload()
     assert code == 200 and "take effect at the first restart" in text, text
