@@ -20,6 +20,9 @@ namespace pgdba::ops {
 
 namespace {
 
+// The default of primary_start_timeout. A slow checkpoint can delay a restart beyond the command's own timeout.
+constexpr Duration kRestartRequestLifetime = 300s;
+
 std::vector<std::string> unlocked_primaries(const Sight& status, std::vector<std::string> names) {
   std::erase_if(names, [&](const std::string& name) { return !is_unlocked_primary(status, *status.find(name)); });
   return names;
@@ -80,7 +83,8 @@ Exit summary(size_t done, size_t wanted) {
 Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, const std::string& name) {
   auto endpoint = endpoint_of(action, name);
   if (!endpoint) return tl::unexpected(endpoint.error());
-  if (auto permitted = check_role_before_restart(action, options, name); !permitted) return permitted;
+  const auto checked = check_role_before_restart(action, options, name);
+  if (!checked) return tl::unexpected(checked.error());
   auto started = action.before.find(name)->status->postmaster_start_time;
   bool leads = action.before.leader == name;
   const auto probe = leads && !action.before.standby_cluster() ? action.deployment->start_write_probe() : nullptr;
@@ -92,13 +96,16 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
   wire::RestartRequest request;
   // The agent checks the role again, because the member may have been promoted since it was selected.
   if (options.role == "replica" && action.before.find(name)->status->role == model::Role::replica) request.role = model::Role::replica;
-  // The agent can defer the request, and must drop it soon after this command has given up.
-  if (action.before.find(name)->status->pgdba) request.timeout = from_seconds(options.timeout_s + 1);
+  // A paused agent can defer the request until the roles have changed, so it must drop it when this command gives up.
+  const bool is_pgdba = action.before.find(name)->status->pgdba.has_value();
+  const bool cancels = is_pgdba && (checked->pause || action.before.pause);
+  if (is_pgdba) request.timeout = std::max(from_seconds(options.timeout_s + 1), cancels ? Duration() : kRestartRequestLifetime);
   request.restart_pending = options.pending && !action.before.find(name)->status->pending_restart_reason.contains("server_version");
   auto answer =
       action.send(*endpoint, "POST", "/restart", wire::format_restart_request(request), from_seconds(options.timeout_s));
   if (!answer && action.context.loop.now() >= deadline)
-    return give_up(Exit::timed_out, fmt::format("{} did not restart within {:g} s; the restart may still complete", name, options.timeout_s),
+    return give_up(Exit::timed_out, fmt::format("{} did not restart within {:g} s; the restart {}", name, options.timeout_s,
+                                                cancels ? "will be canceled unless PostgreSQL is already stopping" : "may still complete"),
                    action.status_command());
   if (!answer) return tl::unexpected(answer.error());
   // The member may have restarted by itself since `started` was read, for example to copy a slot.

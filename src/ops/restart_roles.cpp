@@ -37,7 +37,8 @@ Outcome<void> check_selected_leader(ClusterAction& action, const MembersOptions&
                  action.status_command());
 }
 
-Outcome<void> check_role_before_restart(ClusterAction& action, const MembersOptions& options, const std::string& name) {
+Outcome<Sight> check_role_before_restart(ClusterAction& action, const MembersOptions& options,
+                                         const std::string& name) {
   const auto refuse = [&](Exit exit, std::string_view reason, const std::string& next) {
     return give_up(exit, fmt::format("{} was not restarted: {}", name, reason), next);
   };
@@ -60,9 +61,10 @@ Outcome<void> check_role_before_restart(ClusterAction& action, const MembersOpti
   if (options.role == "replica" && status.leader == name)
     return refuse(Exit::refused, "it has become the leader", action.status_command());
   // With --pending, the command may have demoted the leader itself.
-  if (selects_leader(options) && !options.pending && status.leader != name)
+  const bool demoted_earlier = options.pending && action.before.leader != name;
+  if (selects_leader(options) && !demoted_earlier && status.leader != name)
     return refuse(Exit::refused, "it is no longer the leader", action.status_command());
-  return {};
+  return status;
 }
 
 }  // namespace pgdba::ops

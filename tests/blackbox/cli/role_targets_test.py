@@ -141,10 +141,13 @@ def test_a_member_whose_role_changes_after_its_selection_is_not_restarted(fresh,
     assert postmasters == [selected.postmaster().pid]
 
 
-def test_a_leader_that_is_demoted_during_the_check_of_its_role_is_not_restarted(fresh):
+@pytest.mark.parametrize("options", [[], ["--pending"]], ids=["all", "pending"])
+def test_a_leader_that_is_demoted_during_the_check_of_its_role_is_not_restarted(fresh, options):
     replica = fresh.replicas()[0]
+    if options:
+        fresh.run("cluster", "config", "set", "postgresql.parameters.max_connections=50", "--name", fresh.name, "--yes")
     fresh.run("cluster", "pause", "--name", fresh.name, "--yes")
-    with fresh.popen("cluster", "restart", "--role", "primary", "--name", fresh.name, "--yes") as restart:
+    with fresh.popen("cluster", "restart", "--role", "primary", *options, "--name", fresh.name, "--yes") as restart:
         wait_for_message(restart, b"checking the role")
         restart.send_signal(signal.SIGSTOP)
         try:
