@@ -20,8 +20,8 @@ namespace pgdba::ops {
 
 namespace {
 
-// The default of primary_start_timeout. A slow checkpoint can delay a restart beyond the command's own timeout.
-constexpr Duration kRestartRequestLifetime = 300s;
+// The time that an agent has to report that a restart request has expired.
+constexpr Duration kCancellationDelay = 2s;
 
 std::vector<std::string> unlocked_primaries(const Sight& status, std::vector<std::string> names) {
   std::erase_if(names, [&](const std::string& name) { return !is_unlocked_primary(status, *status.find(name)); });
@@ -83,8 +83,7 @@ Exit summary(size_t done, size_t wanted) {
 Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, const std::string& name) {
   auto endpoint = endpoint_of(action, name);
   if (!endpoint) return tl::unexpected(endpoint.error());
-  const auto checked = check_role_before_restart(action, options, name);
-  if (!checked) return tl::unexpected(checked.error());
+  if (auto permitted = check_role_before_restart(action, options, name); !permitted) return permitted;
   auto started = action.before.find(name)->status->postmaster_start_time;
   bool leads = action.before.leader == name;
   const auto probe = leads && !action.before.standby_cluster() ? action.deployment->start_write_probe() : nullptr;
@@ -96,26 +95,25 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
   wire::RestartRequest request;
   // The agent checks the role again, because the member may have been promoted since it was selected.
   if (options.role == "replica" && action.before.find(name)->status->role == model::Role::replica) request.role = model::Role::replica;
-  // A paused agent can defer the request until the roles have changed, so it must drop it when this command gives up.
-  const bool is_pgdba = action.before.find(name)->status->pgdba.has_value();
-  const bool cancels = is_pgdba && (checked->pause || action.before.pause);
-  if (is_pgdba) request.timeout = std::max(from_seconds(options.timeout_s + 1), cancels ? Duration() : kRestartRequestLifetime);
+  // A request that outlived this command could run after a switchover or in a pause, so the agent must drop it first.
+  const Duration timeout = from_seconds(std::max(options.timeout_s, 1.0));
+  if (action.before.find(name)->status->pgdba) request.timeout = timeout;
   request.restart_pending = options.pending && !action.before.find(name)->status->pending_restart_reason.contains("server_version");
-  auto answer =
-      action.send(*endpoint, "POST", "/restart", wire::format_restart_request(request), from_seconds(options.timeout_s));
-  if (!answer && action.context.loop.now() >= deadline)
-    return give_up(Exit::timed_out, fmt::format("{} did not restart within {:g} s; the restart {}", name, options.timeout_s,
-                                                cancels ? "will be canceled unless PostgreSQL is already stopping" : "may still complete"),
-                   action.status_command());
+  auto answer = action.send(*endpoint, "POST", "/restart", wire::format_restart_request(request), timeout + kCancellationDelay);
+  const std::string message = answer ? client::message_of(*answer) : "";
+  const std::string timed_out = fmt::format("{} did not restart within {:g} s", name, options.timeout_s);
+  if (message.ends_with("will not be retried"))
+    return give_up(Exit::timed_out, timed_out + "; the restart was canceled", "the same command with a longer --timeout");
+  if ((!answer || message == "postgres is still starting") && action.context.loop.now() >= deadline)
+    return give_up(Exit::timed_out, timed_out + "; the restart may still complete", action.status_command());
   if (!answer) return tl::unexpected(answer.error());
   // The member may have restarted by itself since `started` was read, for example to copy a slot.
   const bool was_restarted = request.restart_pending && answer->status == 503 && action.wait_until(is_back, action.context.loop.after(10s));
   if (answer->status >= 300 && !was_restarted)
-    return give_up(answer->status < 500 ? Exit::refused : Exit::failed,
-                   fmt::format("{}: {}", name, client::message_of(*answer)), action.status_command());
+    return give_up(answer->status < 500 ? Exit::refused : Exit::failed, fmt::format("{}: {}", name, message), action.status_command());
   auto after = action.wait_until(is_back, deadline);
   if (!after)
-    return give_up(Exit::timed_out, fmt::format("{} was restarted ({}), but has not rejoined the cluster", name, client::message_of(*answer)),
+    return give_up(Exit::timed_out, fmt::format("{} was restarted ({}), but has not rejoined the cluster", name, message),
                    action.status_command());
   action.context.progress.phase(fmt::format("{} restarted{}{}", name, after->leader == name ? " and is the leader" : "",
                                             gap_text(probe.get())));
@@ -295,6 +293,18 @@ Done restart_as_planned(ClusterAction& action, const MembersOptions& options, co
   return rest;
 }
 
+// Some settings take effect only if all members restart in the order of restart_plan.h.
+void warn_of_omitted_members(ClusterAction& action, const std::vector<std::string>& names) {
+  std::vector<std::string> omitted;
+  for (const MemberSight& member : action.before.members) {
+    if (member.pending_restart.value_or(false) && std::ranges::count(names, member.name) == 0) omitted.push_back(member.name);
+  }
+  if (omitted.empty()) return;
+  action.progress().warn(fmt::format("a restart is also pending on {}, so old settings can stay in effect and replicas can stop replaying WAL; "
+                                     "to restart all members in the right order, run: pgdba cluster restart --pending{}",
+                                     join(omitted, ", "), action.target.flag()));
+}
+
 // With one replica away already, the restart of another one may leave the leader without any.
 void warn_of_missing(ClusterAction& action, const std::vector<std::string>& names) {
   if (action.before.standby_cluster()) return;
@@ -388,6 +398,7 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
     warn_of_unlocked_primaries(action, *names, action.before.leader ? "its writes will be lost" :
                                "it will not accept writes after the restart, and may lose some if another member becomes the leader");
     const RestartPlan plan = plan_restart(action.before, *names, options.pending);
+    if (options.pending || !plan.leader.empty()) warn_of_omitted_members(action, *names);
     if (plan.hand_over) warn_of_unlogged_tables(action);
     steps.push_back(fmt::format("would restart {}\n", plan.describe()));
     questions.push_back(restart_question(plan));

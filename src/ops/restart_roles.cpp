@@ -37,8 +37,7 @@ Outcome<void> check_selected_leader(ClusterAction& action, const MembersOptions&
                  action.status_command());
 }
 
-Outcome<Sight> check_role_before_restart(ClusterAction& action, const MembersOptions& options,
-                                         const std::string& name) {
+Outcome<void> check_role_before_restart(ClusterAction& action, const MembersOptions& options, const std::string& name) {
   const auto refuse = [&](Exit exit, std::string_view reason, const std::string& next) {
     return give_up(exit, fmt::format("{} was not restarted: {}", name, reason), next);
   };
@@ -64,7 +63,7 @@ Outcome<Sight> check_role_before_restart(ClusterAction& action, const MembersOpt
   const bool demoted_earlier = options.pending && action.before.leader != name;
   if (selects_leader(options) && !demoted_earlier && status.leader != name)
     return refuse(Exit::refused, "it is no longer the leader", action.status_command());
-  return status;
+  return {};
 }
 
 }  // namespace pgdba::ops

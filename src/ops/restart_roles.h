@@ -13,7 +13,7 @@ namespace pgdba::ops {
 Outcome<void> check_selected_leader(ClusterAction& action, const MembersOptions& options);
 
 // Fails if the role of `name` has changed so that it must not be restarted, or if its agent would defer the restart.
-// In a paused cluster, this takes more than a second. Returns the status that was checked.
-Outcome<Sight> check_role_before_restart(ClusterAction& action, const MembersOptions& options, const std::string& name);
+// In a paused cluster, this takes more than a second.
+Outcome<void> check_role_before_restart(ClusterAction& action, const MembersOptions& options, const std::string& name);
 
 }  // namespace pgdba::ops

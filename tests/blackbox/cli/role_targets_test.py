@@ -158,6 +158,13 @@ def test_a_leader_that_is_demoted_during_the_check_of_its_role_is_not_restarted(
     assert restart.returncode == 3 and "is no longer the leader" in errors, errors
 
 
+@pytest.mark.parametrize("role, connections", [("primary", 333), ("replica", 50)])
+def test_a_pending_restart_of_one_role_warns_of_the_other_members(fresh, role, connections):
+    fresh.run("cluster", "config", "set", f"postgresql.parameters.max_connections={connections}", "--name", fresh.name, "--yes")
+    assert "a restart is also pending on" in dry_run(fresh, "cluster", "restart", "--pending", "--role", role).err
+    assert "also pending" not in dry_run(fresh, "cluster", "restart", "--pending").err
+
+
 def test_the_only_member_is_the_primary(make_cluster):
     cluster = make_cluster(nodes=1)
     cluster.up()
