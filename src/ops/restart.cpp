@@ -80,6 +80,14 @@ Exit summary(size_t done, size_t wanted) {
   return done == wanted ? Exit::done : done == 0 ? Exit::failed : Exit::partly;
 }
 
+// An agent also drops a request that has already started PostgreSQL, if the member has not regained its role in time.
+bool has_kept_running(ClusterAction& action, const std::string& name) {
+  const auto& started = action.before.find(name)->status->postmaster_start_time;
+  const Sight status = action.look_again();
+  const MemberSight* member = status.find(name);
+  return started && member != nullptr && member->status && member->status->postmaster_start_time == started;
+}
+
 Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, const std::string& name) {
   auto endpoint = endpoint_of(action, name);
   if (!endpoint) return tl::unexpected(endpoint.error());
@@ -102,9 +110,10 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
   auto answer = action.send(*endpoint, "POST", "/restart", wire::format_restart_request(request), timeout + kCancellationDelay);
   const std::string message = answer ? client::message_of(*answer) : "";
   const std::string timed_out = fmt::format("{} did not restart within {:g} s", name, options.timeout_s);
-  if (message.ends_with("will not be retried"))
-    return give_up(Exit::timed_out, timed_out + "; the restart was canceled", "the same command with a longer --timeout");
-  if ((!answer || message == "postgres is still starting") && action.context.loop.now() >= deadline)
+  const bool dropped = message.ends_with("will not be retried");
+  if (dropped && has_kept_running(action, name))
+    return give_up(Exit::timed_out, timed_out + "; the restart was canceled", "restart the remaining members with a longer --timeout");
+  if (dropped || ((!answer || message == "postgres is still starting") && action.context.loop.now() >= deadline))
     return give_up(Exit::timed_out, timed_out + "; the restart may still complete", action.status_command());
   if (!answer) return tl::unexpected(answer.error());
   // The member may have restarted by itself since `started` was read, for example to copy a slot.

@@ -1,4 +1,5 @@
 """After `cluster restart` times out, the agent does what the message announced."""
+import signal
 import time
 
 import pytest
@@ -31,3 +32,15 @@ def test_the_restart_continues_after_a_slow_shutdown(fresh):
     assert "may still complete" in restart_with_frozen("background writer", fresh, replica, timeout=6)
     wait_until("PostgreSQL has stopped", 30, lambda: not postmaster.alive())
     fresh.wait_healthy()
+
+
+def test_a_restart_that_started_the_server_is_not_reported_as_canceled(fresh):
+    primary = fresh.primary()
+    fresh.run("cluster", "pause", "--name", fresh.name, "--yes")
+    primary.postmaster().send(signal.SIGINT)
+    wait_until("PostgreSQL has stopped", 60, lambda: not primary.postmaster())
+    for member in ("etcd1", "etcd2"):
+        fresh.act("kill", member)
+    time.sleep(10)  # the lease expires, so the server can start only as a standby
+    errors = fresh.run("cluster", "restart", primary.name, "--timeout", 6, "--name", fresh.name, "--yes", code=4).err
+    assert primary.postmaster() and "may still complete" in errors, errors
