@@ -87,6 +87,8 @@ LONG_OBSTACLES = {
     **dict.fromkeys(("long-conda", "long-dist", "long-life", "long-upgrade"), lacks_root_or_micromamba),
 }
 LONG_WITH_MANUAL = ("long-backup", "long-dist", "long-docker", "long-matrix", "long-monitoring", "long-package", "long-servers", "long-upgrade")
+# Built first, so that the compiler neither uses a test's time nor delays the tests beside it.
+LONG_RELEASE_BUILDS = {"long-servers": ["769dd78"], "long-released": ["769dd78", "54a0882"], "long-dist-2": ["54a0882"]}
 LONG_COMPILATIONS = ["src", "sim fuzz tests"]
 LONG_SIMULATIONS = [
     [simulation("14,000 more simulator seeds", "--first 1001 --seeds 14000")],
@@ -126,7 +128,9 @@ def long_schedule(name: str) -> Suite:
     if family(name) == "long-docker":
         tests = ComposeTests(f"Docker Compose tests ({name})", SCHEDULES.selection([name]), rivals=True)
         return Suite("all", machine.lacks_docker, compose=tests, runs_manual=True)
-    return Suite("all", LONG_OBSTACLES.get(family(name), lambda: None), schedule=name, on_disk=True, runs_manual=family(name) in LONG_WITH_MANUAL)
+    commits = LONG_RELEASE_BUILDS.get(name) or LONG_RELEASE_BUILDS.get(family(name), [])
+    builds = [Command(f"the program of {commit}", "tools/build-release", commit) for commit in commits]
+    return Suite("all", LONG_OBSTACLES.get(family(name), lambda: None), builds, schedule=name, on_disk=True, runs_manual=family(name) in LONG_WITH_MANUAL)
 
 
 LONG = {
