@@ -126,4 +126,12 @@ bool LeaderWatch::bound_by_grant(Step& step) const {
   return !(refuses && step.keys().leader) && !exited && step.waits_until(grantor_.votes_from());
 }
 
+bool LeaderWatch::suspicions_may_be_obsolete(Step& step) const {
+  if (probes_.term == step.current_term() && probes_.failed >= 2) return false;
+  // The leader's key can also be its suspicion of its predecessor.
+  const auto report = step.keys().suspects.find(step.leader_name());
+  if (report != step.keys().suspects.end() && report->second.value.term == step.current_term()) return false;
+  return step.waits_until(grantor_.clearing_settles_at());
+}
+
 }  // namespace pgdba::ha

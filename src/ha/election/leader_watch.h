@@ -3,7 +3,7 @@
 //
 // Invariant (W12): a suspicion needs evidence. That is two probes, at least suspect_gap apart, that were refused or
 // found the address unreachable, the expiry of the replica lease, or a broken link (lock/leader_link.h). A probe that
-// times out is no evidence.
+// times out is no evidence. Once the leader has cleared failure_timeout, silence and a broken link start no election.
 //
 // Invariant (Q3): a member that has voted against a term grants it no lease.
 #pragma once
@@ -35,6 +35,8 @@ class LeaderWatch {
   void watch(Step& step, bool uses_relay);
   // Returns true while this member's grant forbids it to vote or to take over.
   bool bound_by_grant(Step& step) const;
+  // Returns true while this member must not freeze, because the suspicions in etcd may rest on a cleared timeout.
+  bool suspicions_may_be_obsolete(Step& step) const;
 
   [[nodiscard]] const Grantor& grantor() const { return grantor_; }
   [[nodiscard]] bool link_is_broken(BootTime now) const { return grantor_.link().broken(now); }

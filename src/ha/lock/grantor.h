@@ -31,6 +31,8 @@ class Grantor {
   [[nodiscard]] Duration timeout() const { return timeout_; }
   [[nodiscard]] BootTime granted_until() const { return granted_until_; }
   [[nodiscard]] BootTime votes_from() const;
+  // Until then, etcd may contain suspicions that rest on a timeout which the leader has cleared.
+  [[nodiscard]] BootTime clearing_settles_at() const { return clearing_settles_at_; }
   [[nodiscard]] bool released() const { return released_ && newest_.first == term_; }
 
   struct Watch {
@@ -59,6 +61,7 @@ class Grantor {
   bool released_ = false;
   BootTime granted_until_{};
   BootTime changes_settle_at_{};
+  BootTime clearing_settles_at_{};
 
   BootTime heard_at_{};
   BootTime watched_at_{};

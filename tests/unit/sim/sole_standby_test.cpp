@@ -31,14 +31,19 @@ class TwoServers {
     cut(member, 1 - member);
     cut(member, world().network.etcd());
   }
-  // Whether this member begins to commit without a standby within the time.
-  bool commits_alone_within(int member, Duration time) {
+  bool within(Duration time, const std::function<bool()>& condition) {
     for (const Time end = world().events.now() + time; world().events.now() < end;) {
       world().run_until(world().events.now() + 20ms);
-      const auto& sync = world().etcd.state().sync;
-      if (sync && sync->value.leader == world().name(member) && sync->value.standbys.empty()) return true;
+      if (condition()) return true;
     }
     return false;
+  }
+  // Whether this member begins to commit without a standby within the time.
+  bool commits_alone_within(int member, Duration time) {
+    return within(time, [&] {
+      const auto& sync = world().etcd.state().sync;
+      return sync && sync->value.leader == world().name(member) && sync->value.standbys.empty();
+    });
   }
 
  private:
@@ -65,6 +70,22 @@ TEST(SoleStandby, TakesOverAfterACutBetweenTheServers) {
   TwoServers cluster;
   cluster.cut(0, 1);
   EXPECT_TRUE(cluster.commits_alone_within(1, 5500ms));
+}
+
+// The former primary suspects its successor at about the time when the successor clears failure_timeout.
+TEST(SoleStandby, KeepsTheLockIfItIsSuspectedBeforeItClearsTheTimeout) {
+  TwoServers cluster;
+  World& world = cluster.world();
+  const auto& keys = world.etcd.state();
+  const model::Term next = keys.term->value.term + 1;
+  cluster.cut(0, 1);
+  ASSERT_TRUE(cluster.within(5s, [&] { return keys.term->value.term == next; }));
+  world.run_until(world.events.now() + 1s);
+  world.network.cut(1, world.network.etcd());
+  ASSERT_TRUE(cluster.within(2s, [&] { return keys.suspects.contains(world.name(0)); }));
+  world.network.join(1, world.network.etcd());
+  EXPECT_TRUE(cluster.commits_alone_within(1, 5s));
+  EXPECT_EQ(keys.term->value.term, next);
 }
 
 TEST(SoleStandby, TakesOverFirstWithALongerFailureTimeout) {
