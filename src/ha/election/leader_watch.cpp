@@ -46,10 +46,17 @@ void LeaderWatch::prepare_grants(const Step& step, std::optional<model::Term> fr
   grantor_.grant_from(oldest);
 }
 
+bool LeaderWatch::grant(const model::Heartbeat& heartbeat, BootTime now) {
+  contact_term_ = std::max(contact_term_, heartbeat.term);
+  return grantor_.receive(heartbeat, now);
+}
+
 void LeaderWatch::probe_leader(Step& step) {
   step.observe(100ms);
   if (const Peer* peer = step.peer(step.leader_name()); peer != nullptr && peer->answered_at > probes_.last_answered) {
     probes_.last_answered = peer->answered_at;
+    const bool accepted = peer->pg_port == Peer::Port::accepted || peer->api_port == Peer::Port::accepted;
+    if (accepted && peer->asked_at >= probes_.term_seen_at) contact_term_ = std::max(contact_term_, probes_.term);
     const bool refused = peer->pg_port == Peer::Port::refused && peer->api_port == Peer::Port::refused;
     const bool unreachable = peer->pg_port == Peer::Port::unreachable && peer->api_port == Peer::Port::unreachable;
     if (!refused && !unreachable) {
@@ -88,13 +95,22 @@ bool LeaderWatch::leader_is_silent(Step& step) {
   return result.silent;
 }
 
+bool LeaderWatch::abstains(const Step& step) const {
+  const auto& key = step.keys().term;
+  if (!key || key->value.cause != "failover" || contact_term_ >= key->value.term) return false;
+  return key->value.from == step.self.name || std::max(contact_term_ + 1, first_term_) < key->value.term;
+}
+
 void LeaderWatch::watch(Step& step, bool uses_relay) {
   const std::string leader = step.leader_name();
   const model::Term term = step.current_term();
   if (probes_.term != term) {
+    if (first_term_ == 0) first_term_ = term;
     probes_ = {};
     probes_.term = term;
+    probes_.term_seen_at = step.now;
   }
+  if (step.streams_from(leader)) contact_term_ = std::max(contact_term_, term);
   if (step.streams_from(leader) || leader.empty() || uses_relay || follows_archive(step)) {
     probes_.failed = 0;
   } else if (step.present()) {
@@ -106,7 +122,7 @@ void LeaderWatch::watch(Step& step, bool uses_relay) {
   if (silent && probes_.failed < 2)
     probes_.evidence = "neither its agent nor PostgreSQL responded within failure_timeout";
   if (cut_off) probes_.evidence = "its agent sends heartbeats, but connections to PostgreSQL fail";
-  const bool suspects = probes_.failed >= 2 || silent || cut_off;
+  const bool suspects = (probes_.failed >= 2 || silent || cut_off) && !abstains(step);
   const Key key{KeyKind::suspect, step.self.name};
   const auto mine = step.keys().suspects.find(step.self.name);
   if (suspects && (mine == step.keys().suspects.end() || mine->second.value.term != term)) {

@@ -3,7 +3,10 @@
 //
 // Invariant (W12): a suspicion needs evidence. That is two probes, at least suspect_gap apart, that were refused or
 // found the address unreachable, the expiry of the replica lease, or a broken link (lock/leader_link.h). A probe that
-// times out is no evidence. Once the leader has cleared failure_timeout, silence and a broken link start no election.
+// times out is no evidence. A member that sees failure_timeout cleared leaves time for suspicions to be withdrawn.
+//
+// Invariant (W12): a member that has had no contact with an elected leader does not suspect it if the previous leader
+// was this member, or was out of its reach too. A fault between the members therefore causes at most two failovers.
 //
 // Invariant (Q3): a member that has voted against a term grants it no lease.
 #pragma once
@@ -40,12 +43,13 @@ class LeaderWatch {
 
   [[nodiscard]] const Grantor& grantor() const { return grantor_; }
   [[nodiscard]] bool link_is_broken(BootTime now) const { return grantor_.link().broken(now); }
-  bool grant(const model::Heartbeat& heartbeat, BootTime now) { return grantor_.receive(heartbeat, now); }
+  bool grant(const model::Heartbeat& heartbeat, BootTime now);
 
  private:
   // The probes of the leader since replication stopped.
   struct Probes {
     model::Term term = 0;
+    BootTime term_seen_at{};
     int failed = 0;
     bool refused = false;  // by both ports, in the last failed probe
     BootTime last_answered{};
@@ -56,12 +60,15 @@ class LeaderWatch {
   void probe_leader(Step& step);
   bool leader_is_cut_off(Step& step);
   bool leader_is_silent(Step& step);
+  [[nodiscard]] bool abstains(const Step& step) const;
 
   const EtcdTracker& etcd_;
   const LeaderLock& lock_;
 
   Grantor grantor_;
   Probes probes_;
+  model::Term first_term_ = 0;    // the first that this agent has watched
+  model::Term contact_term_ = 0;  // the newest term whose leader sent WAL or a heartbeat, or accepted a probe
 };
 
 }  // namespace pgdba::ha

@@ -113,14 +113,27 @@ def cut_between(one, other):
             server.command("nft", "delete table ip cut")
 
 
-@pytest.mark.parametrize("lost", ["replica", "primary", "link"])
+@contextlib.contextmanager
+def no_route_between(one, other):
+    pairs = ((one, other), (other, one))
+    for source, target in pairs:
+        source.command("ip", "route", "add", "unreachable", target.address)
+    try:
+        yield
+    finally:
+        for source, target in pairs:
+            source.command("ip", "route", "del", "unreachable", target.address)
+
+
+@pytest.mark.parametrize("lost", ["replica", "primary", "link", "route"])
 def test_the_remaining_data_server_does_not_wait_for_ttl(cluster, lost):
     time.sleep(3 * TTL if lost != "replica" else 0)  # the backoff after an earlier failover
     wait_until("the etcd leader is not on the primary", 60, lambda: not leads_etcd(cluster.primary), every=0.5)
     remaining = cluster.primary if lost == "replica" else cluster.replica
     with long_etcd_lease(cluster.primary):
         time.sleep(LONG_TTL / 2 if lost != "replica" else 0)  # the replica may not vote before
-        fault = cut_between(cluster.primary, cluster.replica) if lost == "link" else silent(getattr(cluster, lost))
+        separate = {"link": cut_between, "route": no_route_between}.get(lost)
+        fault = separate(cluster.primary, cluster.replica) if separate else silent(getattr(cluster, lost))
         with writes(cluster, f"lost {lost}") as journal, fault:
             began = time.monotonic()
             wait_until("the server commits alone", 90, lambda: json.loads(base64.b64decode(sync_key(cluster.witness)["value"])).get("sync_standby") is None)

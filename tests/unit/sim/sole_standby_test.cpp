@@ -1,4 +1,5 @@
 // When the primary of two data servers begins to commit alone, in simulated time.
+#include "model/replica_lease.h"
 #include "unit/sim/story.h"
 
 namespace pgdba::sim {
@@ -23,9 +24,22 @@ class TwoServers {
   ~TwoServers() { EXPECT_EQ(world().checkers.violation().value_or(Violation{}).text, ""); }
 
   World& world() { return story_.world(); }
+  model::Term term() { return world().etcd.state().term.value().value.term; }
+  void wait(Duration time) { world().run_until(world().events.now() + time); }
   void cut(int one, int other) {
     world().network.cut(one, other);
     world().network.cut(other, one);
+  }
+  // Connections between all members are reset, and new ones are refused.
+  void reject_all() {
+    for (int from = 0; from < world().plan.members; ++from) {
+      for (int to = 0; to < world().plan.members; ++to) {
+        if (from == to) continue;
+        world().network.cut(from, to);
+        world().network.reject(from, to);
+        world().node(from).pg.reset_connections(to);
+      }
+    }
   }
   void silence(int member) {
     cut(member, 1 - member);
@@ -72,20 +86,70 @@ TEST(SoleStandby, TakesOverAfterACutBetweenTheServers) {
   EXPECT_TRUE(cluster.commits_alone_within(1, 5500ms));
 }
 
-// The former primary suspects its successor at about the time when the successor clears failure_timeout.
-TEST(SoleStandby, KeepsTheLockIfItIsSuspectedBeforeItClearsTheTimeout) {
+TEST(SoleStandby, KeepsTheLockAlthoughItClearsTheTimeoutLate) {
+  for (const Duration delay : {700ms, 3000ms}) {
+    TwoServers cluster;
+    Network& network = cluster.world().network;
+    const model::Term next = cluster.term() + 1;
+    cluster.cut(0, 1);
+    ASSERT_TRUE(cluster.within(5s, [&] { return cluster.term() == next; }));
+    cluster.wait(1s);
+    network.cut(1, network.etcd());
+    cluster.wait(delay);
+    network.join(1, network.etcd());
+    EXPECT_TRUE(cluster.commits_alone_within(1, 5s));
+    EXPECT_EQ(cluster.term(), next);
+  }
+}
+
+TEST(SoleStandby, DoesNotTakeOverAfterTheTimeoutWasCleared) {
   TwoServers cluster;
-  World& world = cluster.world();
-  const auto& keys = world.etcd.state();
-  const model::Term next = keys.term->value.term + 1;
+  Network& network = cluster.world().network;
+  const model::Term term = cluster.term();
   cluster.cut(0, 1);
-  ASSERT_TRUE(cluster.within(5s, [&] { return keys.term->value.term == next; }));
-  world.run_until(world.events.now() + 1s);
-  world.network.cut(1, world.network.etcd());
-  ASSERT_TRUE(cluster.within(2s, [&] { return keys.suspects.contains(world.name(0)); }));
-  world.network.join(1, world.network.etcd());
-  EXPECT_TRUE(cluster.commits_alone_within(1, 5s));
-  EXPECT_EQ(keys.term->value.term, next);
+  cluster.wait(1s);
+  network.cut(1, network.etcd());  // delays its suspicion
+  ASSERT_TRUE(cluster.within(3s, [&] { return model::failure_timeout_in_force(cluster.world().etcd.state()) == 0s; }));
+  network.join(1, network.etcd());
+  EXPECT_TRUE(cluster.commits_alone_within(0, 5s));
+  EXPECT_EQ(cluster.term(), term);
+}
+
+TEST(SoleStandby, RejectedConnectionsCauseOneFailover) {
+  for (const Duration timeout : {0ms, 1500ms}) {
+    TwoServers cluster([&](Plan& plan) { plan.failure_timeout = timeout; });
+    const model::Term next = cluster.term() + 1;
+    cluster.reject_all();
+    cluster.wait(2s);
+    cluster.world().node(0).kill_agent(10ms);
+    EXPECT_TRUE(cluster.commits_alone_within(1, 15s));
+    cluster.wait(40s);
+    EXPECT_EQ(cluster.term(), next);
+  }
+}
+
+TEST(SoleStandby, RejectedConnectionsAmongMoreMembersCauseAtMostTwoFailovers) {
+  for (const int members : {3, 5}) {
+    for (const int count : {1, 2}) {
+      TwoServers cluster([&](Plan& plan) {
+        plan.members = members;
+        plan.node_count = count;
+      });
+      const model::Term term = cluster.term();
+      cluster.reject_all();
+      cluster.wait(40s);
+      EXPECT_LE(cluster.term(), term + 2) << members << " members, " << count << " synchronous";
+    }
+  }
+}
+
+TEST(SoleStandby, IsReplacedWhenItFailsWithoutHavingBeenReached) {
+  TwoServers cluster;
+  cluster.reject_all();
+  cluster.wait(2s);
+  ASSERT_EQ(cluster.world().leader(), 1);
+  cluster.world().node(1).power_off();
+  EXPECT_TRUE(cluster.commits_alone_within(0, 25s));
 }
 
 TEST(SoleStandby, TakesOverFirstWithALongerFailureTimeout) {
