@@ -110,7 +110,7 @@ void observe_keys(Parts& parts, Step& step) {
   parts.lock.observe(step);
   if (const auto acquired = parts.acquisition.observe(step)) begin_tenure(parts, step, *acquired);
   observe_patroni(parts, step);
-  parts.leader_watch.observe(step);
+  parts.leader_watch.observe(step, parts.tenure.crashed());
   parts.sync.observe(step);
   parts.shutdown.observe(step);
 }

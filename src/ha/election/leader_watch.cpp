@@ -31,8 +31,12 @@ void LeaderWatch::completed(const Finished& finished) {
   if (finished.is<PingLeader>() && finished.succeeded()) grantor_.leader_responded(finished.done.answered_at);
 }
 
-void LeaderWatch::observe(const Step& step) {
+void LeaderWatch::observe(const Step& step, bool primary_crashed) {
   grantor_.follow(step.keys(), etcd_.longest_ttl(step), step.now);
+  const auto& key = step.keys().term;
+  if (step.now < leads_until_ && key && key->value.leader != step.self.name && key->value.cause == "failover")
+    unreached_successor_ = key->value.term;
+  leads_until_ = lock_.is_owner(step) && !primary_crashed ? lock_.deadline().value_or(BootTime{}) : BootTime{};
 }
 
 void LeaderWatch::prepare_grants(const Step& step, std::optional<model::Term> frozen_in) {
@@ -47,7 +51,7 @@ void LeaderWatch::prepare_grants(const Step& step, std::optional<model::Term> fr
 }
 
 bool LeaderWatch::grant(const model::Heartbeat& heartbeat, BootTime now) {
-  contact_term_ = std::max(contact_term_, heartbeat.term);
+  if (unreached_successor_ == heartbeat.term) unreached_successor_.reset();
   return grantor_.receive(heartbeat, now);
 }
 
@@ -56,7 +60,7 @@ void LeaderWatch::probe_leader(Step& step) {
   if (const Peer* peer = step.peer(step.leader_name()); peer != nullptr && peer->answered_at > probes_.last_answered) {
     probes_.last_answered = peer->answered_at;
     const bool accepted = peer->pg_port == Peer::Port::accepted || peer->api_port == Peer::Port::accepted;
-    if (accepted && peer->asked_at >= probes_.term_seen_at) contact_term_ = std::max(contact_term_, probes_.term);
+    if (accepted && peer->asked_at >= probes_.term_seen_at) unreached_successor_.reset();
     const bool refused = peer->pg_port == Peer::Port::refused && peer->api_port == Peer::Port::refused;
     const bool unreachable = peer->pg_port == Peer::Port::unreachable && peer->api_port == Peer::Port::unreachable;
     if (!refused && !unreachable) {
@@ -95,34 +99,33 @@ bool LeaderWatch::leader_is_silent(Step& step) {
   return result.silent;
 }
 
-bool LeaderWatch::abstains(const Step& step) const {
-  const auto& key = step.keys().term;
-  if (!key || key->value.cause != "failover" || contact_term_ >= key->value.term) return false;
-  return key->value.from == step.self.name || std::max(contact_term_ + 1, first_term_) < key->value.term;
+bool LeaderWatch::abstains() const {
+  return !probes_.streamed && (unreached_successor_ == probes_.term || grantor_.recent_failovers() >= kRapidFailovers);
 }
 
 void LeaderWatch::watch(Step& step, bool uses_relay) {
   const std::string leader = step.leader_name();
   const model::Term term = step.current_term();
   if (probes_.term != term) {
-    if (first_term_ == 0) first_term_ = term;
     probes_ = {};
     probes_.term = term;
     probes_.term_seen_at = step.now;
   }
-  if (step.streams_from(leader)) contact_term_ = std::max(contact_term_, term);
+  if (step.streams_from(leader)) probes_.streamed = true;
   if (step.streams_from(leader) || leader.empty() || uses_relay || follows_archive(step)) {
     probes_.failed = 0;
   } else if (step.present()) {
     probe_leader(step);
   }
-  const bool cut_off = leader_is_cut_off(step);
-  const bool silent = leader_is_silent(step);
+  // Evidence that accumulated meanwhile would cause a failover when the link is repaired.
+  if (abstains()) probes_.failed = 0;
+  const bool cut_off = leader_is_cut_off(step) && !abstains();
+  const bool silent = !abstains() && leader_is_silent(step);
   if (!step.dcs_ready()) return;
   if (silent && probes_.failed < 2)
     probes_.evidence = "neither its agent nor PostgreSQL responded within failure_timeout";
   if (cut_off) probes_.evidence = "its agent sends heartbeats, but connections to PostgreSQL fail";
-  const bool suspects = (probes_.failed >= 2 || silent || cut_off) && !abstains(step);
+  const bool suspects = probes_.failed >= 2 || silent || cut_off;
   const Key key{KeyKind::suspect, step.self.name};
   const auto mine = step.keys().suspects.find(step.self.name);
   if (suspects && (mine == step.keys().suspects.end() || mine->second.value.term != term)) {

@@ -5,8 +5,9 @@
 // found the address unreachable, the expiry of the replica lease, or a broken link (lock/leader_link.h). A probe that
 // times out is no evidence. A member that sees failure_timeout cleared leaves time for suspicions to be withdrawn.
 //
-// Invariant (W12): a member that has had no contact with an elected leader does not suspect it if the previous leader
-// was this member, or was out of its reach too. A fault between the members therefore causes at most two failovers.
+// Invariant (W12): a leader that was replaced while it held the lock and had not crashed does not suspect its successor
+// before it has had contact with it. After kRapidFailovers within 3 * ttl, a member suspects only a leader that it has
+// streamed from. Both end a series of failovers among members that reach etcd but not each other.
 //
 // Invariant (Q3): a member that has voted against a term grants it no lease.
 #pragma once
@@ -31,7 +32,7 @@ class LeaderWatch {
       : etcd_(etcd), lock_(lock), grantor_(rules) {}
 
   void completed(const Finished& finished);
-  void observe(const Step& step);
+  void observe(const Step& step, bool primary_crashed);
   // Called at the end of each step, with the term of the election that this member has joined, if any.
   void prepare_grants(const Step& step, std::optional<model::Term> frozen_in);
   // Called in each step of a follower in synchronous mode.
@@ -46,10 +47,13 @@ class LeaderWatch {
   bool grant(const model::Heartbeat& heartbeat, BootTime now);
 
  private:
+  static constexpr int kRapidFailovers = 4;
+
   // The probes of the leader since replication stopped.
   struct Probes {
     model::Term term = 0;
     BootTime term_seen_at{};
+    bool streamed = false;  // in this term
     int failed = 0;
     bool refused = false;  // by both ports, in the last failed probe
     BootTime last_answered{};
@@ -60,15 +64,15 @@ class LeaderWatch {
   void probe_leader(Step& step);
   bool leader_is_cut_off(Step& step);
   bool leader_is_silent(Step& step);
-  [[nodiscard]] bool abstains(const Step& step) const;
+  [[nodiscard]] bool abstains() const;
 
   const EtcdTracker& etcd_;
   const LeaderLock& lock_;
 
   Grantor grantor_;
   Probes probes_;
-  model::Term first_term_ = 0;    // the first that this agent has watched
-  model::Term contact_term_ = 0;  // the newest term whose leader sent WAL or a heartbeat, or accepted a probe
+  BootTime leads_until_{};  // zero unless this member held the lock in the last step and had not crashed
+  std::optional<model::Term> unreached_successor_;  // the term that replaced it, until there is contact with its leader
 };
 
 }  // namespace pgdba::ha

@@ -28,7 +28,7 @@ void Grantor::follow(const model::ClusterView& cluster, Duration ttl, BootTime n
     term_ = cluster.term->value.term;
   }
   std::erase_if(failovers_, [&](BootTime at) { return now > at + 3 * ttl; });
-  const int doublings = std::min(static_cast<int>(failovers_.size()), 8);
+  const int doublings = std::min(recent_failovers(), 8);
   backoff_ = doublings == 0 ? Duration{} : std::min<Duration>(timeout * (1 << doublings), ttl / 2);
 }
 

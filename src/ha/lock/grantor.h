@@ -31,6 +31,7 @@ class Grantor {
   [[nodiscard]] Duration timeout() const { return timeout_; }
   [[nodiscard]] BootTime granted_until() const { return granted_until_; }
   [[nodiscard]] BootTime votes_from() const;
+  [[nodiscard]] int recent_failovers() const { return static_cast<int>(failovers_.size()); }
   // Until then, etcd may contain suspicions that rest on a timeout which the leader has cleared.
   [[nodiscard]] BootTime clearing_settles_at() const { return clearing_settles_at_; }
   [[nodiscard]] bool released() const { return released_ && newest_.first == term_; }

@@ -30,14 +30,15 @@ class TwoServers {
     world().network.cut(one, other);
     world().network.cut(other, one);
   }
-  // Connections between all members are reset, and new ones are refused.
+  void reject(int from, int to) {
+    world().network.cut(from, to);
+    world().network.reject(from, to);
+    world().node(from).pg.reset_connections(to);
+  }
   void reject_all() {
     for (int from = 0; from < world().plan.members; ++from) {
       for (int to = 0; to < world().plan.members; ++to) {
-        if (from == to) continue;
-        world().network.cut(from, to);
-        world().network.reject(from, to);
-        world().node(from).pg.reset_connections(to);
+        if (from != to) reject(from, to);
       }
     }
   }
@@ -120,15 +121,13 @@ TEST(SoleStandby, RejectedConnectionsCauseOneFailover) {
     TwoServers cluster([&](Plan& plan) { plan.failure_timeout = timeout; });
     const model::Term next = cluster.term() + 1;
     cluster.reject_all();
-    cluster.wait(2s);
-    cluster.world().node(0).kill_agent(10ms);
     EXPECT_TRUE(cluster.commits_alone_within(1, 15s));
     cluster.wait(40s);
     EXPECT_EQ(cluster.term(), next);
   }
 }
 
-TEST(SoleStandby, RejectedConnectionsAmongMoreMembersCauseAtMostTwoFailovers) {
+TEST(SoleStandby, RejectedConnectionsAmongMoreMembersCauseAtMostFourFailovers) {
   for (const int members : {3, 5}) {
     for (const int count : {1, 2}) {
       TwoServers cluster([&](Plan& plan) {
@@ -138,8 +137,32 @@ TEST(SoleStandby, RejectedConnectionsAmongMoreMembersCauseAtMostTwoFailovers) {
       const model::Term term = cluster.term();
       cluster.reject_all();
       cluster.wait(40s);
-      EXPECT_LE(cluster.term(), term + 2) << members << " members, " << count << " synchronous";
+      EXPECT_LE(cluster.term(), term + 4) << members << " members, " << count << " synchronous";
     }
+  }
+}
+
+TEST(SoleStandby, IsReplacedIfItRejectsConnectionsAfterACrashOfThePrimary) {
+  for (const Duration timeout : {0ms, 1500ms}) {
+    TwoServers cluster([&](Plan& plan) { plan.failure_timeout = timeout; });
+    const model::Term term = cluster.term();
+    cluster.world().node(0).pg.kill_postmaster();
+    cluster.reject_all();
+    EXPECT_TRUE(cluster.commits_alone_within(0, 15s));
+    EXPECT_EQ(cluster.term(), term + 2);
+  }
+}
+
+TEST(SoleStandby, KeepsTheLockInStrictModeWhenTheLinkIsRepaired) {
+  for (Duration outage = 8s; outage < 8250ms; outage += 50ms) {
+    TwoServers cluster([](Plan& plan) { plan.strict = true; });
+    const model::Term next = cluster.term() + 1;
+    cluster.reject_all();
+    cluster.wait(outage);
+    cluster.world().network.heal();
+    cluster.wait(15s);
+    EXPECT_TRUE(cluster.world().settled());
+    EXPECT_EQ(cluster.term(), next);
   }
 }
 
