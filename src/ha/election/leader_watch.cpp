@@ -99,8 +99,11 @@ bool LeaderWatch::leader_is_silent(Step& step) {
   return result.silent;
 }
 
-bool LeaderWatch::abstains() const {
-  return !probes_.streamed && (unreached_successor_ == probes_.term || grantor_.recent_failovers() >= kRapidFailovers);
+bool LeaderWatch::abstains(const Step& step) const {
+  if (probes_.streamed) return false;
+  // With a larger quorum, the former leader's abstention would overrule the other voters.
+  const bool decides_alone = step.keys().sync && step.sync().quorum == 0;
+  return (decides_alone && unreached_successor_ == probes_.term) || grantor_.recent_failovers() >= kRapidFailovers;
 }
 
 void LeaderWatch::watch(Step& step, bool uses_relay) {
@@ -118,9 +121,9 @@ void LeaderWatch::watch(Step& step, bool uses_relay) {
     probe_leader(step);
   }
   // Evidence that accumulated meanwhile would cause a failover when the link is repaired.
-  if (abstains()) probes_.failed = 0;
-  const bool cut_off = leader_is_cut_off(step) && !abstains();
-  const bool silent = !abstains() && leader_is_silent(step);
+  if (abstains(step)) probes_.failed = 0;
+  const bool cut_off = leader_is_cut_off(step) && !abstains(step);
+  const bool silent = !abstains(step) && leader_is_silent(step);
   if (!step.dcs_ready()) return;
   if (silent && probes_.failed < 2)
     probes_.evidence = "neither its agent nor PostgreSQL responded within failure_timeout";

@@ -5,9 +5,9 @@
 // found the address unreachable, the expiry of the replica lease, or a broken link (lock/leader_link.h). A probe that
 // times out is no evidence. A member that sees failure_timeout cleared leaves time for suspicions to be withdrawn.
 //
-// Invariant (W12): a leader that was replaced while it held the lock and had not crashed does not suspect its successor
-// before it has had contact with it. After kRapidFailovers within 3 * ttl, a member suspects only a leader that it has
-// streamed from. Both end a series of failovers among members that reach etcd but not each other.
+// Invariant (W12): if one suspicion starts an election, a leader that was replaced while it held the lock and had not
+// crashed does not suspect its successor before it has had contact with it. While the last 3 * ttl contain
+// kRapidFailovers elections, a member suspects only a leader that it has streamed from.
 //
 // Invariant (Q3): a member that has voted against a term grants it no lease.
 #pragma once
@@ -64,7 +64,7 @@ class LeaderWatch {
   void probe_leader(Step& step);
   bool leader_is_cut_off(Step& step);
   bool leader_is_silent(Step& step);
-  [[nodiscard]] bool abstains() const;
+  [[nodiscard]] bool abstains(const Step& step) const;
 
   const EtcdTracker& etcd_;
   const LeaderLock& lock_;

@@ -153,6 +153,20 @@ TEST(SoleStandby, IsReplacedIfItRejectsConnectionsAfterACrashOfThePrimary) {
   }
 }
 
+TEST(SoleStandby, AFormerPrimaryAndAThirdMemberReplaceAnUnreachableSuccessor) {
+  TwoServers cluster([](Plan& plan) { plan.members = 3; });
+  const model::Term term = cluster.term();
+  cluster.reject_all();
+  ASSERT_TRUE(cluster.within(2s, [&] { return cluster.term() > term; }));
+  const int third = cluster.world().etcd.state().term.value().value.leader == "b" ? 2 : 1;
+  for (const auto& [from, to] : {std::pair(0, third), std::pair(third, 0)}) {
+    cluster.world().network.join(from, to);
+    cluster.world().network.accept(from, to);
+  }
+  cluster.wait(5s);
+  EXPECT_EQ(cluster.term(), term + 2);
+}
+
 TEST(SoleStandby, KeepsTheLockInStrictModeWhenTheLinkIsRepaired) {
   for (Duration outage = 8s; outage < 8250ms; outage += 50ms) {
     TwoServers cluster([](Plan& plan) { plan.strict = true; });
