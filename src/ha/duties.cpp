@@ -203,8 +203,7 @@ void follow(Parts& parts, Step& step) {
   if (parts.rejoin.acquire_data(step)) return;
   if (step.sync_active() && step.sync_wanted() && !step.termless()) {
     const std::string why = parts.voter.reason_for_election(step);
-    if (!why.empty() && !parts.leader_watch.bound_by_grant(step) &&
-        !parts.leader_watch.suspicions_may_be_obsolete(step) && step.local_ready() && step.dcs_ready())
+    if (!why.empty() && !parts.leader_watch.bound_by_grant(step) && step.local_ready() && step.dcs_ready())
       return parts.voter.begin_freeze(step, why);
     parts.leader_watch.watch(step, !parts.wal_source.relay().empty());
   }

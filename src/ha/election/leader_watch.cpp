@@ -101,9 +101,10 @@ bool LeaderWatch::leader_is_silent(Step& step) {
 
 bool LeaderWatch::abstains(const Step& step) const {
   if (probes_.streamed) return false;
+  if (probes_.follows_rapid_failovers && step.now < probes_.term_seen_at + 3 * step.budgets.ttl) return true;
   // With a larger quorum, the former leader's abstention would overrule the other voters.
   const bool decides_alone = step.keys().sync && step.sync().quorum == 0;
-  return (decides_alone && unreached_successor_ == probes_.term) || grantor_.recent_failovers() >= kRapidFailovers;
+  return decides_alone && unreached_successor_ == probes_.term;
 }
 
 void LeaderWatch::watch(Step& step, bool uses_relay) {
@@ -113,6 +114,7 @@ void LeaderWatch::watch(Step& step, bool uses_relay) {
     probes_ = {};
     probes_.term = term;
     probes_.term_seen_at = step.now;
+    probes_.follows_rapid_failovers = grantor_.recent_failovers() >= kRapidFailovers;
   }
   if (step.streams_from(leader)) probes_.streamed = true;
   if (step.streams_from(leader) || leader.empty() || uses_relay || follows_archive(step)) {
@@ -146,14 +148,6 @@ bool LeaderWatch::bound_by_grant(Step& step) const {
   const bool refuses = probes_.term == step.current_term() && probes_.failed >= 2 && probes_.refused;
   const bool exited = grantor_.released() && step.keys().suspects.contains(step.leader_name());
   return !(refuses && step.keys().leader) && !exited && step.waits_until(grantor_.votes_from());
-}
-
-bool LeaderWatch::suspicions_may_be_obsolete(Step& step) const {
-  if (probes_.term == step.current_term() && probes_.failed >= 2) return false;
-  // The leader's key can also be its suspicion of its predecessor.
-  const auto report = step.keys().suspects.find(step.leader_name());
-  if (report != step.keys().suspects.end() && report->second.value.term == step.current_term()) return false;
-  return step.waits_until(grantor_.clearing_settles_at());
 }
 
 }  // namespace pgdba::ha

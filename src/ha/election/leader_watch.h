@@ -3,11 +3,11 @@
 //
 // Invariant (W12): a suspicion needs evidence. That is two probes, at least suspect_gap apart, that were refused or
 // found the address unreachable, the expiry of the replica lease, or a broken link (lock/leader_link.h). A probe that
-// times out is no evidence. A member that sees failure_timeout cleared leaves time for suspicions to be withdrawn.
+// times out is no evidence.
 //
 // Invariant (W12): if one suspicion starts an election, a leader that was replaced while it held the lock and had not
-// crashed does not suspect its successor before it has had contact with it. While the last 3 * ttl contain
-// kRapidFailovers elections, a member suspects only a leader that it has streamed from.
+// crashed does not suspect its successor before it has had contact with it. After kRapidFailovers elections within
+// 3 * ttl, a member does not suspect the new leader for 3 * ttl unless it has streamed from it.
 //
 // Invariant (Q3): a member that has voted against a term grants it no lease.
 #pragma once
@@ -39,8 +39,6 @@ class LeaderWatch {
   void watch(Step& step, bool uses_relay);
   // Returns true while this member's grant forbids it to vote or to take over.
   bool bound_by_grant(Step& step) const;
-  // Returns true while this member must not freeze, because the suspicions in etcd may rest on a cleared timeout.
-  bool suspicions_may_be_obsolete(Step& step) const;
 
   [[nodiscard]] const Grantor& grantor() const { return grantor_; }
   [[nodiscard]] bool link_is_broken(BootTime now) const { return grantor_.link().broken(now); }
@@ -53,6 +51,7 @@ class LeaderWatch {
   struct Probes {
     model::Term term = 0;
     BootTime term_seen_at{};
+    bool follows_rapid_failovers = false;
     bool streamed = false;  // in this term
     int failed = 0;
     bool refused = false;  // by both ports, in the last failed probe

@@ -18,7 +18,6 @@ void Grantor::follow(const model::ClusterView& cluster, Duration ttl, BootTime n
   if (sync_mod != sync_mod_ && sync_mod_ != 0 && rules_.q5_wait_after_sync_change) {
     changes_settle_at_ = std::max(changes_settle_at_, now + timeout);
   }
-  if (timeout != timeout_) clearing_settles_at_ = timeout == Duration{} ? now + ttl / 2 : BootTime{};
   timeout_ = timeout;
   sync_mod_ = sync_mod;
 

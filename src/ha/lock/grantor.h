@@ -32,8 +32,6 @@ class Grantor {
   [[nodiscard]] BootTime granted_until() const { return granted_until_; }
   [[nodiscard]] BootTime votes_from() const;
   [[nodiscard]] int recent_failovers() const { return static_cast<int>(failovers_.size()); }
-  // Until then, etcd may contain suspicions that rest on a timeout which the leader has cleared.
-  [[nodiscard]] BootTime clearing_settles_at() const { return clearing_settles_at_; }
   [[nodiscard]] bool released() const { return released_ && newest_.first == term_; }
 
   struct Watch {
@@ -62,7 +60,6 @@ class Grantor {
   bool released_ = false;
   BootTime granted_until_{};
   BootTime changes_settle_at_{};
-  BootTime clearing_settles_at_{};
 
   BootTime heard_at_{};
   BootTime watched_at_{};

@@ -1,5 +1,4 @@
 // When the primary of two data servers begins to commit alone, in simulated time.
-#include "model/replica_lease.h"
 #include "unit/sim/story.h"
 
 namespace pgdba::sim {
@@ -103,19 +102,6 @@ TEST(SoleStandby, KeepsTheLockAlthoughItClearsTheTimeoutLate) {
   }
 }
 
-TEST(SoleStandby, DoesNotTakeOverAfterTheTimeoutWasCleared) {
-  TwoServers cluster;
-  Network& network = cluster.world().network;
-  const model::Term term = cluster.term();
-  cluster.cut(0, 1);
-  cluster.wait(1s);
-  network.cut(1, network.etcd());  // delays its suspicion
-  ASSERT_TRUE(cluster.within(3s, [&] { return model::failure_timeout_in_force(cluster.world().etcd.state()) == 0s; }));
-  network.join(1, network.etcd());
-  EXPECT_TRUE(cluster.commits_alone_within(0, 5s));
-  EXPECT_EQ(cluster.term(), term);
-}
-
 TEST(SoleStandby, RejectedConnectionsCauseOneFailover) {
   for (const Duration timeout : {0ms, 1500ms}) {
     TwoServers cluster([&](Plan& plan) { plan.failure_timeout = timeout; });
@@ -140,6 +126,18 @@ TEST(SoleStandby, RejectedConnectionsAmongMoreMembersCauseAtMostFourFailovers) {
       EXPECT_LE(cluster.term(), term + 4) << members << " members, " << count << " synchronous";
     }
   }
+}
+
+TEST(SoleStandby, TheLimitOnFailoversOutlastsTheFirstOfThem) {
+  TwoServers cluster([](Plan& plan) { plan.members = 3; });
+  const model::Term term = cluster.term();
+  cluster.reject_all();
+  ASSERT_TRUE(cluster.within(2s, [&] { return cluster.term() > term; }));
+  cluster.world().network.heal();
+  cluster.wait(24s);
+  cluster.reject_all();
+  cluster.wait(20s);
+  EXPECT_EQ(cluster.term(), term + 4);
 }
 
 TEST(SoleStandby, IsReplacedIfItRejectsConnectionsAfterACrashOfThePrimary) {
