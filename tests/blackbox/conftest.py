@@ -15,7 +15,7 @@ from harness import ports, tree  # noqa: E402
 from harness.agents import Site  # noqa: E402
 from harness.booted import Booted, install_package, own_control_group, tree_for  # noqa: E402
 from harness.cluster import PROGRAM, Cluster, destroy, fresh_folder  # noqa: E402
-from harness.failure_logs import notable_lines  # noqa: E402
+from harness.failure_logs import cluster_logs, notable_lines, server_logs  # noqa: E402
 from harness.lan import Server, Switch  # noqa: E402
 from harness.packages import build_package  # noqa: E402
 
@@ -33,9 +33,13 @@ def profile_of(request):
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(call):
     report = (yield).get_result()
-    for cluster in Cluster.instances if report.failed else ():
-        if lines := notable_lines(cluster.data_dir, call.start):
-            report.sections.append((f"log of cluster {cluster.name}", "\n".join(lines)))
+    if not report.failed:
+        return
+    sources = [(f"cluster {cluster.name}", cluster_logs(cluster)) for cluster in Cluster.instances]
+    sources += [(f"server {server.name}", server_logs(server)) for server in Server.instances]
+    for title, logs in sources:
+        if lines := notable_lines(logs, call.start):
+            report.sections.append((f"log of {title}", "\n".join(lines)))
 
 
 @pytest.fixture(scope="session")

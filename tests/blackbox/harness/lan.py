@@ -7,6 +7,7 @@ import pathlib
 import re
 import subprocess
 import typing
+import weakref
 
 from .apart import Apart
 
@@ -41,6 +42,7 @@ class Switch(Apart):
 
 class Server(Apart):
     memory_mb = 3072  # pgdba sizes PostgreSQL by this, and many servers share the real memory
+    instances = weakref.WeakSet()  # their logs are shown when a test fails
 
     def __init__(self, switch, number, subnet="10.77.0", offset=0):
         self.switch = switch
@@ -48,6 +50,7 @@ class Server(Apart):
         self.address = f"{subnet}.{offset + number}"
         super().__init__()
         os.chmod(self.home, 0o700)  # as /root is
+        self.instances.add(self)
 
     def boot(self):
         super().boot()
