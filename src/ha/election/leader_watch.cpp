@@ -104,7 +104,10 @@ bool LeaderWatch::abstains(const Step& step) const {
   if (probes_.follows_rapid_failovers && step.now < probes_.term_seen_at + 3 * step.budgets.ttl) return true;
   // With a larger quorum, the former leader's abstention would overrule the other voters.
   const bool decides_alone = step.keys().sync && step.sync().quorum == 0;
-  return decides_alone && unreached_successor_ == probes_.term;
+  if (!decides_alone || unreached_successor_ != probes_.term) return false;
+  return std::ranges::none_of(step.keys().suspects, [&](const auto& entry) {
+    return entry.first != step.self.name && entry.second.value.term == probes_.term;
+  });
 }
 
 void LeaderWatch::watch(Step& step, bool uses_relay) {

@@ -6,8 +6,9 @@
 // times out is no evidence.
 //
 // Invariant (W12): if one suspicion starts an election, a leader that was replaced while it held the lock and had not
-// crashed does not suspect its successor before it has had contact with it. After kRapidFailovers elections within
-// 3 * ttl, a member does not suspect the new leader for 3 * ttl unless it has streamed from it.
+// crashed does not suspect its successor before it has had contact with it, unless another member does. After
+// kRapidFailovers elections within 3 * ttl, a member does not suspect the new leader for 3 * ttl unless it has streamed
+// from it.
 //
 // Invariant (Q3): a member that has voted against a term grants it no lease.
 #pragma once

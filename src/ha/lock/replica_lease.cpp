@@ -112,7 +112,11 @@ void ReplicaLease::release_grants(Step& step) {
 
 // A leader without support waits for the voters to elect. If they do not, it returns to etcd's lease to serve again.
 BootTime ReplicaLease::stops_waiting_for_support(const Step& step, Duration timeout) const {
-  // A leader that no voter has ever reached does not yield, because its successor would be in the same position.
+  // Strict mode admits no client without a standby (G4), so etcd's lease would only prevent the election. Two members
+  // may have to detect the silence in turn (W12), and each can take ttl/2.
+  if (tenure_.supported_at == BootTime{} && step.config().synchronous_mode_strict && step.pg().on_disk.gate_closed)
+    return lock_.held_since() + 2 * step.budgets.ttl;
+  // Any other leader that no voter has ever reached does not yield, because its successor may fare no better.
   if (tenure_.supported_at != BootTime{} && leader_is_suspected(step)) return tenure_.supported_at + step.budgets.ttl;
   return std::max(tenure_.supported_at, lock_.held_since()) + std::max(timeout, waits::kVotersSuspect);
 }

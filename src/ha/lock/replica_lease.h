@@ -6,6 +6,8 @@
 //
 // Invariant: heartbeats outlast etcd's lease only while the primary can serve. Otherwise a leader that cannot reach
 // etcd to release its lock would prevent an election indefinitely.
+//
+// Invariant: in strict mode, a new leader that no standby has reached keeps the timeout long enough to be replaced.
 #pragma once
 
 #include <optional>

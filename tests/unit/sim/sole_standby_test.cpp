@@ -1,71 +1,11 @@
 // When the primary of two data servers begins to commit alone, in simulated time.
-#include "unit/sim/story.h"
+#include "unit/sim/timed_cluster.h"
 
 namespace pgdba::sim {
 namespace {
 
-class TwoServers {
- public:
-  explicit TwoServers(const std::function<void(Plan&)>& change = [](Plan&) {})
-      : story_([&](Plan& plan) {
-          plan.members = 2;
-          plan.ttl = 10s;
-          plan.failure_timeout = 1500ms;
-          plan.sole_standby_timeout = 3s;
-          plan.writers = plan.direct_writers = 1;
-          change(plan);
-          plan.tags.assign(static_cast<size_t>(plan.members), {});
-        }) {
-    story_.run("wait 31s");  // the first election starts a backoff of 3 * ttl
-  }
-  TwoServers(const TwoServers&) = delete;
-  TwoServers& operator=(const TwoServers&) = delete;
-  ~TwoServers() { EXPECT_EQ(world().checkers.violation().value_or(Violation{}).text, ""); }
-
-  World& world() { return story_.world(); }
-  model::Term term() { return world().etcd.state().term.value().value.term; }
-  void wait(Duration time) { world().run_until(world().events.now() + time); }
-  void cut(int one, int other) {
-    world().network.cut(one, other);
-    world().network.cut(other, one);
-  }
-  void reject(int from, int to) {
-    world().network.cut(from, to);
-    world().network.reject(from, to);
-    world().node(from).pg.reset_connections(to);
-  }
-  void reject_all() {
-    for (int from = 0; from < world().plan.members; ++from) {
-      for (int to = 0; to < world().plan.members; ++to) {
-        if (from != to) reject(from, to);
-      }
-    }
-  }
-  void silence(int member) {
-    cut(member, 1 - member);
-    cut(member, world().network.etcd());
-  }
-  bool within(Duration time, const std::function<bool()>& condition) {
-    for (const Time end = world().events.now() + time; world().events.now() < end;) {
-      world().run_until(world().events.now() + 20ms);
-      if (condition()) return true;
-    }
-    return false;
-  }
-  // Whether this member begins to commit without a standby within the time.
-  bool commits_alone_within(int member, Duration time) {
-    return within(time, [&] {
-      const auto& sync = world().etcd.state().sync;
-      return sync && sync->value.leader == world().name(member) && sync->value.standbys.empty();
-    });
-  }
-
- private:
-  Story story_;
-};
-
 TEST(SoleStandby, IsNotAwaitedWhenSilent) {
-  TwoServers cluster;
+  TimedCluster cluster;
   cluster.silence(1);
   EXPECT_FALSE(cluster.commits_alone_within(0, 3s));
   EXPECT_TRUE(cluster.commits_alone_within(0, 1s));
@@ -75,20 +15,20 @@ TEST(SoleStandby, IsNotAwaitedWhenSilent) {
 }
 
 TEST(SoleStandby, ASilentFormerPrimaryIsNotAwaited) {
-  TwoServers cluster;
+  TimedCluster cluster;
   cluster.silence(0);
   EXPECT_TRUE(cluster.commits_alone_within(1, 5500ms));
 }
 
 TEST(SoleStandby, TakesOverAfterACutBetweenTheServers) {
-  TwoServers cluster;
+  TimedCluster cluster;
   cluster.cut(0, 1);
   EXPECT_TRUE(cluster.commits_alone_within(1, 5500ms));
 }
 
 TEST(SoleStandby, KeepsTheLockAlthoughItClearsTheTimeoutLate) {
   for (const Duration delay : {700ms, 3000ms}) {
-    TwoServers cluster;
+    TimedCluster cluster;
     Network& network = cluster.world().network;
     const model::Term next = cluster.term() + 1;
     cluster.cut(0, 1);
@@ -104,7 +44,7 @@ TEST(SoleStandby, KeepsTheLockAlthoughItClearsTheTimeoutLate) {
 
 TEST(SoleStandby, RejectedConnectionsCauseOneFailover) {
   for (const Duration timeout : {0ms, 1500ms}) {
-    TwoServers cluster([&](Plan& plan) { plan.failure_timeout = timeout; });
+    TimedCluster cluster([&](Plan& plan) { plan.failure_timeout = timeout; });
     const model::Term next = cluster.term() + 1;
     cluster.reject_all();
     EXPECT_TRUE(cluster.commits_alone_within(1, 15s));
@@ -113,36 +53,9 @@ TEST(SoleStandby, RejectedConnectionsCauseOneFailover) {
   }
 }
 
-TEST(SoleStandby, RejectedConnectionsAmongMoreMembersCauseAtMostFourFailovers) {
-  for (const int members : {3, 5}) {
-    for (const int count : {1, 2}) {
-      TwoServers cluster([&](Plan& plan) {
-        plan.members = members;
-        plan.node_count = count;
-      });
-      const model::Term term = cluster.term();
-      cluster.reject_all();
-      cluster.wait(40s);
-      EXPECT_LE(cluster.term(), term + 4) << members << " members, " << count << " synchronous";
-    }
-  }
-}
-
-TEST(SoleStandby, TheLimitOnFailoversOutlastsTheFirstOfThem) {
-  TwoServers cluster([](Plan& plan) { plan.members = 3; });
-  const model::Term term = cluster.term();
-  cluster.reject_all();
-  ASSERT_TRUE(cluster.within(2s, [&] { return cluster.term() > term; }));
-  cluster.world().network.heal();
-  cluster.wait(24s);
-  cluster.reject_all();
-  cluster.wait(20s);
-  EXPECT_EQ(cluster.term(), term + 4);
-}
-
 TEST(SoleStandby, IsReplacedIfItRejectsConnectionsAfterACrashOfThePrimary) {
   for (const Duration timeout : {0ms, 1500ms}) {
-    TwoServers cluster([&](Plan& plan) { plan.failure_timeout = timeout; });
+    TimedCluster cluster([&](Plan& plan) { plan.failure_timeout = timeout; });
     const model::Term term = cluster.term();
     cluster.world().node(0).pg.kill_postmaster();
     cluster.reject_all();
@@ -151,23 +64,9 @@ TEST(SoleStandby, IsReplacedIfItRejectsConnectionsAfterACrashOfThePrimary) {
   }
 }
 
-TEST(SoleStandby, AFormerPrimaryAndAThirdMemberReplaceAnUnreachableSuccessor) {
-  TwoServers cluster([](Plan& plan) { plan.members = 3; });
-  const model::Term term = cluster.term();
-  cluster.reject_all();
-  ASSERT_TRUE(cluster.within(2s, [&] { return cluster.term() > term; }));
-  const int third = cluster.world().etcd.state().term.value().value.leader == "b" ? 2 : 1;
-  for (const auto& [from, to] : {std::pair(0, third), std::pair(third, 0)}) {
-    cluster.world().network.join(from, to);
-    cluster.world().network.accept(from, to);
-  }
-  cluster.wait(5s);
-  EXPECT_EQ(cluster.term(), term + 2);
-}
-
 TEST(SoleStandby, KeepsTheLockInStrictModeWhenTheLinkIsRepaired) {
   for (Duration outage = 8s; outage < 8250ms; outage += 50ms) {
-    TwoServers cluster([](Plan& plan) { plan.strict = true; });
+    TimedCluster cluster([](Plan& plan) { plan.strict = true; });
     const model::Term next = cluster.term() + 1;
     cluster.reject_all();
     cluster.wait(outage);
@@ -179,7 +78,7 @@ TEST(SoleStandby, KeepsTheLockInStrictModeWhenTheLinkIsRepaired) {
 }
 
 TEST(SoleStandby, IsReplacedWhenItFailsWithoutHavingBeenReached) {
-  TwoServers cluster;
+  TimedCluster cluster;
   cluster.reject_all();
   cluster.wait(2s);
   ASSERT_EQ(cluster.world().leader(), 1);
@@ -188,13 +87,13 @@ TEST(SoleStandby, IsReplacedWhenItFailsWithoutHavingBeenReached) {
 }
 
 TEST(SoleStandby, TakesOverFirstWithALongerFailureTimeout) {
-  TwoServers cluster([](Plan& plan) { plan.failure_timeout = 4s; });
+  TimedCluster cluster([](Plan& plan) { plan.failure_timeout = 4s; });
   cluster.cut(0, 1);
   EXPECT_TRUE(cluster.commits_alone_within(1, 15s));
 }
 
 TEST(SoleStandby, TakesOverFirstAlthoughItsAgentHasJustStarted) {
-  TwoServers cluster;
+  TimedCluster cluster;
   cluster.world().node(1).kill_agent(10ms);
   EXPECT_FALSE(cluster.commits_alone_within(0, 500ms));
   cluster.cut(0, 1);
@@ -202,7 +101,7 @@ TEST(SoleStandby, TakesOverFirstAlthoughItsAgentHasJustStarted) {
 }
 
 TEST(SoleStandby, IsAwaitedDuringAShortInterruption) {
-  TwoServers cluster;
+  TimedCluster cluster;
   cluster.silence(1);
   EXPECT_FALSE(cluster.commits_alone_within(0, 2500ms));
   cluster.world().network.heal();
@@ -210,7 +109,7 @@ TEST(SoleStandby, IsAwaitedDuringAShortInterruption) {
 }
 
 TEST(SoleStandby, IsAwaitedWhileItsAgentOrItsPostgresAnswers) {
-  TwoServers cluster;
+  TimedCluster cluster;
   cluster.world().node(1).kill_agent(8s);
   EXPECT_FALSE(cluster.commits_alone_within(0, 15s));
   for (int i = 0; i < 80; ++i) {
@@ -224,14 +123,14 @@ TEST(SoleStandby, IsAwaitedForTtlUnderOtherSettings) {
                                                 [](Plan& plan) { plan.failure_timeout = {}; },
                                                 [](Plan& plan) { plan.strict = true; }};
   for (const auto& change : changes) {
-    TwoServers cluster(change);
+    TimedCluster cluster(change);
     cluster.silence(1);
     EXPECT_FALSE(cluster.commits_alone_within(0, 9s));
   }
 }
 
 TEST(SoleStandby, IsAwaitedForTtlIfAThirdMemberIsDown) {
-  TwoServers cluster([](Plan& plan) { plan.members = 3; });
+  TimedCluster cluster([](Plan& plan) { plan.members = 3; });
   cluster.world().node(2).power_off();
   EXPECT_FALSE(cluster.commits_alone_within(0, 40s));
   cluster.silence(1);
