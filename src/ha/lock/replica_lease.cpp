@@ -114,7 +114,9 @@ void ReplicaLease::release_grants(Step& step) {
 BootTime ReplicaLease::stops_waiting_for_support(const Step& step, Duration timeout) const {
   // Strict mode admits no client without a standby (G4), so etcd's lease would only prevent the election. Two members
   // may have to detect the silence in turn (W12), and each can take ttl/2.
-  if (tenure_.supported_at == BootTime{} && step.config().synchronous_mode_strict && step.pg().on_disk.gate_closed)
+  const bool elected_itself = step.keys().sync && step.sync().quorum == 0;
+  const bool cannot_serve = step.config().synchronous_mode_strict && step.pg().on_disk.gate_closed;
+  if (tenure_.supported_at == BootTime{} && elected_itself && cannot_serve)
     return lock_.held_since() + 2 * step.budgets.ttl;
   // Any other leader that no voter has ever reached does not yield, because its successor may fare no better.
   if (tenure_.supported_at != BootTime{} && leader_is_suspected(step)) return tenure_.supported_at + step.budgets.ttl;

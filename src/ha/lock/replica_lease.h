@@ -7,7 +7,8 @@
 // Invariant: heartbeats outlast etcd's lease only while the primary can serve. Otherwise a leader that cannot reach
 // etcd to release its lock would prevent an election indefinitely.
 //
-// Invariant: in strict mode, a new leader that no standby has reached keeps the timeout long enough to be replaced.
+// Invariant: in strict mode with q = 0, a new leader that admits no clients waits 2 * ttl for its first support, so
+// that it can be replaced.
 #pragma once
 
 #include <optional>
