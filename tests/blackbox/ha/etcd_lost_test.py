@@ -65,6 +65,8 @@ def test_a_primary_lost_with_one_of_two_replicas_wants_a_person(stopped, stalled
     last, other = stopped.replicas()
     if stalled:  # the agent cannot verify that streaming has ended, so it stops the server
         os.kill(int(last.sql("select pid from pg_stat_activity where backend_type = 'startup'")[0]), signal.SIGSTOP)
+    for node in (leader, other):  # neither may react if the other is killed first
+        node.agent().send(signal.SIGSTOP)
     killed = [stopped.popen("kill", node.name, "--name", stopped.name, "--no-wait") for node in (leader, other)]
     assert [each.wait(30) for each in killed] == [0, 0]
     lost = " or ".join(sorted((leader.name, other.name)))
