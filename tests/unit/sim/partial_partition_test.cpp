@@ -39,6 +39,7 @@ TEST(PartialPartition, TheOnlyVoterIsReplacedIfItsConnectionsAreRejected) {
   }
 }
 
+// The cluster has no poolers. They would cause the longest timeout to be cleared before the election.
 TEST(PartialPartition, TheOnlyVoterIsReplacedInStrictModeIfItsPacketsAreDropped) {
   for (const Duration timeout : {500ms, 1500ms, 5000ms})
     expect_writes_without_the_only_voter(Packets::dropped, true, timeout);
@@ -57,6 +58,30 @@ TEST(PartialPartition, DroppedPacketsInStrictModeCauseAtMostFourFailovers) {
     EXPECT_LE(cluster.term(), term + 4);
     cluster.world().network.heal();
     EXPECT_TRUE(cluster.within(30s, [&] { return cluster.world().settled(); }));
+  }
+}
+
+TEST(PartialPartition, OneOfTwoPairsKeepsTheLock) {
+  for (const bool strict : {true, false}) {
+    TimedCluster cluster([&](Plan& plan) {
+      plan.members = 4;
+      plan.mode = model::SyncMode::priority;
+      plan.strict = strict;
+    });
+    World& world = cluster.world();
+    const model::Term term = cluster.term();
+    const int partner = world.etcd.state().sync.value().value.standbys.contains("b") ? 2 : 1;
+    for (const int one : {0, partner}) {
+      for (const int other : {3 - partner, 3}) {
+        cluster.reject(one, other);
+        cluster.reject(other, one);
+      }
+    }
+    cluster.wait(20s);
+    const size_t acknowledged = world.checkers.acknowledged();
+    EXPECT_TRUE(cluster.within(5s, [&] { return world.checkers.acknowledged() > acknowledged; }));
+    cluster.wait(60s);
+    EXPECT_LE(cluster.term(), term + 4);
   }
 }
 
