@@ -8,7 +8,7 @@
 // etcd to release its lock would prevent an election indefinitely.
 //
 // Invariant: in strict mode with q = 0, a new leader that admits no clients waits 2 * ttl for its first support, so
-// that it can be replaced.
+// that it can be replaced. A pause or a replica_lease_obstacle() clears the timeout regardless.
 #pragma once
 
 #include <optional>
