@@ -30,14 +30,10 @@ foreach(folder base model wire conf ha pool doctor guardian os net dcs pg agent 
     endif()
     target_include_directories(unit_${folder} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
     target_compile_definitions(unit_${folder} PRIVATE PGDBA_TESTS_DIR="${CMAKE_CURRENT_SOURCE_DIR}")
-    set(timeout 300)
-    if(folder STREQUAL "sim" AND PGDBA_SANITIZE)  # the longest tests need almost 300 s of CPU time under ASan
-      set(timeout 900)
-    endif()
     # PqTest.* share one PostgreSQL, so they run as one test. Those that start several servers, seconds each, are left out
     # of the inner loop.
     set(slow "Cluster.*:StartSettingsLive.*:Primary.*:Wal.*")
-    gtest_discover_tests(unit_${folder} DISCOVERY_MODE PRE_TEST DISCOVERY_TIMEOUT 60 TEST_FILTER "-PqTest.*:${slow}" PROPERTIES TIMEOUT ${timeout} LABELS ${folder})
+    gtest_discover_tests(unit_${folder} DISCOVERY_MODE PRE_TEST DISCOVERY_TIMEOUT 60 TEST_FILTER "-PqTest.*:${slow}" PROPERTIES TIMEOUT 300 LABELS ${folder})
     if(folder STREQUAL "pg")
       gtest_discover_tests(unit_${folder} DISCOVERY_MODE PRE_TEST DISCOVERY_TIMEOUT 60 TEST_FILTER "${slow}" TEST_LIST unit_pg_SLOW PROPERTIES TIMEOUT 300 LABELS slow)
     endif()
