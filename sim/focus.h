@@ -15,6 +15,7 @@ struct Focus {
   std::string_view rule;
   uint64_t within;  // seeds 1 … within of the focus hold one that fails with the rule off and passes with it on
   bool liveness = false;  // its absence shows in C or D only
+  uint64_t first = 1;     // the search starts at this seed and wraps around; a known failing seed shortens it
 };
 const std::vector<Focus>& focuses();
 

@@ -24,7 +24,8 @@ class Mutation : public testing::TestWithParam<Focus> {};
 TEST_P(Mutation, IsCaught) {
   std::string rule(GetParam().rule);
   ASSERT_TRUE(ha::find_rule(rule)) << rule;
-  for (uint64_t seed = 1; seed <= GetParam().within; ++seed) {
+  for (uint64_t tried = 0; tried < GetParam().within; ++tried) {
+    const uint64_t seed = (GetParam().first - 1 + tried) % GetParam().within + 1;
     Verdict broken = run(rule, seed, true, GetParam().liveness);
     if (!broken.violation) continue;
     if (run(rule, seed, false, GetParam().liveness).violation) continue;  // not the mutation's doing

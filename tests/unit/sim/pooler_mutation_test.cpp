@@ -53,9 +53,12 @@ INSTANTIATE_TEST_SUITE_P(Rules, PoolerMutation,
 
 TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 17u); }
 
+// Stops as soon as every case has occurred. `make test-sim` checks the safety of the first 500 seeds.
 TEST(PoolerRecovery, CrashesHitEveryKindOfMessageAndProduceEveryOutcome) {
-  std::set<Boundary> boundaries;
-  std::map<std::string, uint64_t> outcomes;
+  std::set<Boundary> missing_boundaries = {Boundary{Boundary::Before::replication, 'C'}};
+  for (const char type : std::string_view("QPBDECHS")) missing_boundaries.insert({Boundary::Before::request, type});
+  for (const char type : std::string_view("123TDCZ")) missing_boundaries.insert({Boundary::Before::response, type});
+  std::set<std::string> missing_outcomes = {"committed", "retried", "replayed", "rolled back", "disconnected"};
   for (uint64_t seed = 1; seed <= 150; ++seed) {
     Options options;
     options.make_core = real_core();
@@ -63,13 +66,12 @@ TEST(PoolerRecovery, CrashesHitEveryKindOfMessageAndProduceEveryOutcome) {
     World world(seed, options);
     Verdict verdict = world.run();
     ASSERT_FALSE(verdict.violation) << seed << ": " << verdict.violation->text;
-    boundaries.insert(world.pooled->message_faults.crashed_at().begin(), world.pooled->message_faults.crashed_at().end());
-    outcomes.merge(verdict.pooled.recoveries);
+    for (const Boundary& boundary : world.pooled->message_faults.crashed_at()) missing_boundaries.erase(boundary);
+    for (const auto& [outcome, count] : verdict.pooled.recoveries) missing_outcomes.erase(outcome);
+    if (missing_boundaries.empty() && missing_outcomes.empty()) return;
   }
-  for (const char type : std::string_view("QPBDECHS")) EXPECT_TRUE(boundaries.contains({Boundary::Before::request, type})) << type;
-  for (const char type : std::string_view("123TDCZ")) EXPECT_TRUE(boundaries.contains({Boundary::Before::response, type})) << type;
-  EXPECT_TRUE(boundaries.contains({Boundary::Before::replication, 'C'}));
-  for (const char* outcome : {"committed", "retried", "replayed", "rolled back", "disconnected"}) EXPECT_TRUE(outcomes.contains(outcome)) << outcome;
+  for (const auto& [before, type] : missing_boundaries) ADD_FAILURE() << "no crash at message " << type << ", Boundary::Before " << static_cast<int>(before);
+  for (const std::string& outcome : missing_outcomes) ADD_FAILURE() << "no recovery had the outcome " << outcome;
 }
 
 }  // namespace
