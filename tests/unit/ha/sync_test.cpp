@@ -254,10 +254,13 @@ TEST(SyncDuty, a_list_and_its_count_do_not_shrink_together_while_one_voter_may_e
   EXPECT_EQ(p.in.loaded, any(2, {"c", "e"}));
 }
 
+constexpr uint64_t kSeedsPerWalk = 50;
+class SyncDutyWalk : public testing::TestWithParam<uint64_t> {};  // the parameter is the first seed
+
 // The invariant itself, over random life: every SSN that was in force and not yet confirmed (here: the truth, kept by
 // the test) satisfies it with the key in etcd at every instant, whatever members come, go, lag or change in number.
-TEST(SyncDuty, random_walk_keeps_the_invariant_and_arrives) {
-  for (uint64_t seed = 1; seed <= 300; ++seed) {
+TEST_P(SyncDutyWalk, KeepsTheInvariantAndConverges) {
+  for (uint64_t seed = GetParam(); seed < GetParam() + kSeedsPerWalk; ++seed) {
     Random random(seed);
     ModelPrimary p;
     p.in.strict = random.chance(0.3);
@@ -304,6 +307,8 @@ TEST(SyncDuty, random_walk_keeps_the_invariant_and_arrives) {
     ASSERT_EQ(p.in.loaded, any(2, {"b", "c", "d"})) << "seed " << seed << ": " << last.reason;
   }
 }
+
+INSTANTIATE_TEST_SUITE_P(Seeds, SyncDutyWalk, testing::Range<uint64_t>(1, 301, kSeedsPerWalk));
 
 }  // namespace
 }  // namespace pgdba::ha

@@ -304,6 +304,8 @@ TEST(Loop, an_idle_loop_with_a_far_timer_costs_next_to_nothing) {
     return usage.ru_utime.tv_sec * 1'000'000 + usage.ru_utime.tv_usec + usage.ru_stime.tv_sec * 1'000'000 +
            usage.ru_stime.tv_usec;
   };
+  // An emulator translates code on first use, which is not a cost of idling.
+  EXPECT_FALSE(run(loop, loop.sleep_for(1h), 10ms));
   auto before = cpu();
   EXPECT_FALSE(run(loop, loop.sleep_for(1h), 300ms));
   EXPECT_LT(cpu() - before, 30'000);
