@@ -50,6 +50,9 @@ Result<dcs::Txn> upgrade_transaction(ha::UpgradeWrite write, const model::Cluste
   const model::Upgrade& record = write.record;
   put(keys::upgrade, wire::format_json_value(wire::json_of(record), JsonStyle::compact));
   if (write.leader) put(keys::leader, *write.leader);
+  // The agent for which an abort reserves the lock closes its ports while it restarts. Replicas that knew its address
+  // would take that for a crash. A commit deletes all member keys below.
+  if (write.leader && !write.leader->empty() && write.system.empty()) put(keys::member(*write.leader), "");
   if (!write.term) return txn;
   if (!write.system.empty()) {
     const auto config =
