@@ -41,11 +41,13 @@ bool is_panic(std::string_view line) {
   return before.find("LOG:  ") == std::string_view::npos && !after_other_severity(before);
 }
 
-// There was no room for a new segment of WAL. The file that could not be made holds no record yet, and nothing that waited for one
-// was acknowledged: what is on the disk is as true as after any crash. (An fsync that finds no room is another matter.)
-bool is_about_room(std::string_view line) {
-  return line.find("pg_wal/xlogtemp.") != std::string_view::npos && line.find("No space left on device") != std::string_view::npos &&
-         line.find("sync") == std::string_view::npos;
+// PostgreSQL uses these files only after it has written and renamed them, so a lack of space for one loses nothing that was
+// acknowledged. A failed fsync still counts, because the file system may have discarded other writes too.
+bool lacks_space_for_temporary_file(std::string_view line) {
+  const auto has = [&](std::string_view part) { return line.find(part) != std::string_view::npos; };
+  const bool temporary = has("pg_wal/xlogtemp.") || has("pg_logical/replorigin_checkpoint.tmp") || has("pg_filenode.map.tmp");
+  return temporary && (has("No space left on device") || has("Disk quota exceeded")) && !has("could not fsync") &&
+         !has("could not fdatasync") && !has("could not write to log file");
 }
 
 // The first words of a postmaster, in the same three formats.
@@ -89,7 +91,7 @@ class Reading {
       started = true;
       panic = false;
     } else if (line.find("PANIC") != std::string_view::npos && is_panic(line) && line.find("could not ") != std::string_view::npos &&
-               !is_about_room(line)) {
+               !lacks_space_for_temporary_file(line)) {
       panic = true;
     }
   }

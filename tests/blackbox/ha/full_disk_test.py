@@ -30,7 +30,8 @@ def seconds_used(pid):
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def test_a_full_disk_makes_no_agent_spin_and_ends_by_itself(program, folder, small_disk):
+@pytest.mark.parametrize("needs_space", ["select txid_current(), pg_switch_wal()", "checkpoint"], ids=["wal", "checkpoint"])
+def test_a_full_disk_makes_no_agent_spin_and_ends_by_itself(program, folder, small_disk, needs_space):
     one = Lone(folder, data=os.path.join(small_disk, "node", "data"))
     os.makedirs(os.path.dirname(one.data))
     os.chmod(os.path.dirname(one.data), 0o777)
@@ -43,6 +44,8 @@ def test_a_full_disk_makes_no_agent_spin_and_ends_by_itself(program, folder, sma
             return subprocess.run(["psql", "-XAtq", "-h", folder, "-p", str(one.port), "-U", "postgres", "-c", statement], capture_output=True,
                                   text=True, timeout=20, env={**os.environ, "PGPASSWORD": "Super1"})
         wait_until("it takes writes", 30, lambda: sql("create table if not exists t (x text)").returncode == 0)
+        # The next checkpoint then first needs space for its own temporary file, whose failure is a PANIC.
+        assert sql("checkpoint").returncode == 0
         filler = os.path.join(small_disk, "filler")
         with open(filler, "wb", buffering=0) as file:
             try:
@@ -50,8 +53,7 @@ def test_a_full_disk_makes_no_agent_spin_and_ends_by_itself(program, folder, sma
                     file.write(bytes(1 << 16))
             except OSError:
                 pass
-        # Until WAL finds no room: PostgreSQL ends with a PANIC.
-        wait_until("PostgreSQL is down", 60, lambda: sql("select txid_current(), pg_switch_wal()").returncode == 2)
+        wait_until("PostgreSQL is down", 60, lambda: sql(needs_space).returncode == 2)
         lines, used, begun = len(one.agent.tail(100000).splitlines()), seconds_used(one.agent.pid), time.monotonic()
         time.sleep(10)  # the measurement period
         assert one.agent.running()

@@ -389,6 +389,14 @@ TEST_F(Files, APanicIsFoundInTheLog) {
   const std::string room = "\"pg_wal/xlogtemp.7\": No space left on device\n";
   EXPECT_FALSE(says(start + "PANIC:  could not write to file " + room)) << "no record was in it";
   EXPECT_TRUE(says(start + "PANIC:  could not fsync file " + room));
+  const std::string checkpoint = start + "PANIC:  could not write to file \"pg_logical/replorigin_checkpoint.tmp\": ";
+  EXPECT_FALSE(says(checkpoint + "No space left on device\n"));
+  EXPECT_FALSE(says(checkpoint + "Disk quota exceeded\n"));
+  EXPECT_TRUE(says(checkpoint + "Input/output error\n"));
+  EXPECT_TRUE(says(checkpoint)) << "the cause is unknown";
+  EXPECT_FALSE(says(start + "PANIC:  could not write file \"base/5/pg_filenode.map.tmp\": No space left on device\n"));
+  EXPECT_FALSE(says(start + "app=asyncpg PANIC:  could not write to file " + room));
+  EXPECT_TRUE(says(start + "PANIC:  could not write to log file 000000010000000000000003 at offset 0: No space left on device\n"));
   EXPECT_FALSE(says(start + "ERROR:  PANIC:  could not fsync\n")) << "a client's words";
   EXPECT_FALSE(says(start + "LOG:  x\n\tPANIC:  could not fsync\n")) << "a client's words on a line of their own";
   std::filesystem::create_directory(layout_.in_data("log"));
