@@ -208,8 +208,8 @@ Result<Column> run_pg_upgrade(Job& job, const std::string& bin_dir, Mode mode) {
   if (ran) return warnings_in(*ran, work);
   const std::string logs = job.layout.in_state("upgrade.log"), details = collect_details(work, logs);
   const std::string text = failure_text(output, work) + " " + details;
-  return fail(Errc::denied,
-              fmt::format("pg_upgrade failed: {} (logs: {})", trim(text).empty() ? "it was killed" : trim(text), logs));
+  return fail(Errc::denied, fmt::format("pg_upgrade failed: {} (logs: {})",
+                                        trim(text).empty() ? "it ended without a message" : trim(text), logs));
 }
 
 }  // namespace pgdba::upgrade

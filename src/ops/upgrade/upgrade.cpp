@@ -32,6 +32,14 @@ void drop_unused_stanza(UpgradeSession& session) {
     session.progress().warn("an empty stanza may remain in the repository: " + dropped.error().text);
 }
 
+// Call after wait_for_members(). Replicas have no data in unlogged tables.
+void warn_after_failover(UpgradeSession& session) {
+  const std::string leader = session.status().leader.value_or(session.record.source);
+  if (leader == session.record.source) return;
+  session.progress().warn(
+      fmt::format("{} has replaced {} as the primary, so unlogged tables are empty", leader, session.record.source));
+}
+
 // The source aborts the upgrade when these requests stop.
 Outcome<void> await_upgrade_decision(UpgradeSession& session) {
   const net::Loop& loop = session.site.action->context.loop;
@@ -58,6 +66,7 @@ Outcome<void> await_upgrade_decision(UpgradeSession& session) {
   const std::string why = "the upgrade was aborted: " + session.record.error;
   session.progress().phase(fmt::format("returning to PostgreSQL {}", session.record.from));
   const auto resumed = session.wait_for_members(session.record.from, "");
+  warn_after_failover(session);
   if (!resumed) return give_up(Exit::failed, fmt::format("{}; {}", why, resumed.error().text), resumed.error().next);
   drop_unused_stanza(session);
   return give_up(Exit::failed, fmt::format("{}; the cluster runs PostgreSQL {} as before", why, session.record.from),
@@ -83,6 +92,7 @@ Outcome<void> complete_upgrade(UpgradeSession& session) {
   if (auto decided = await_upgrade_decision(session); !decided) return decided;
   const std::string kept = record.phase == UpgradePhase::upgraded ? record.kept : "";
   auto started = session.wait_for_members(record.to, kept);
+  if (!record.completed) warn_after_failover(session);
   if (!started && started.error().exit != Exit::partly) return started;
   if (probe && probe->wait_acknowledged(1, 5s))
     session.summary.wait_s = std::chrono::duration<double>(probe->longest_gap().value_or(0s)).count();
