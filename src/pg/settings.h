@@ -89,6 +89,7 @@ struct FileInputs {
   std::map<std::string, RoleInputs> roles;  // only the roles that have settings of their own
   model::StandbyCluster standby_cluster;  // for a standby leader
   std::string timeline_marks;             // pgdba.timelines; write_files() fills it in
+  bool wal_space_is_low = false;          // write_files() fills it in
   bool operator==(const FileInputs&) const = default;
 };
 

@@ -148,7 +148,9 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
   const std::string remote_slot = config.upstream_member == model::kRemotePrimary ? inputs.standby_cluster.primary_slot_name : "";
   set(out, "primary_slot_name", streams && inputs.use_slots ? model::slot_name(settings.name) : remote_slot);
   // A new timeline needs a new WAL file on each member, and clients would wait while 16 MB of zeros are written into it.
-  if (config.awaits_timeline || (config.term != 0 && config.gate_closed)) set(out, "wal_init_zero", "off");
+  // Such a file is sparse, so a full disk would fail a write to existing WAL, which counts as damage (H4).
+  const bool clients_wait = config.awaits_timeline || (config.term != 0 && config.gate_closed);
+  if (clients_wait && !inputs.wal_space_is_low) set(out, "wal_init_zero", "off");
   // Only while it follows somebody: a promotion takes its number after all that an archive knows, too (R1).
   if (config.upstream == PgConfig::Upstream::member || config.upstream == PgConfig::Upstream::archive) {
     for (const auto& [name, value] : inputs.recovery) set(out, name, value);

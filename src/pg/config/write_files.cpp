@@ -12,6 +12,7 @@
 #include "pg/config/ident.h"
 #include "pg/config/member_files.h"
 #include "pg/config/own_files.h"
+#include "pg/datadir/room.h"
 #include "pg/config/own_settings.h"
 #include "pg/config/start_settings.h"
 #include "pg/datadir/elsewhere.h"
@@ -108,6 +109,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   auto marks = recent_timeline_nonces(layout);
   if (!marks) return tl::unexpected(marks.error());
   inputs.timeline_marks = std::move(*marks);
+  inputs.wal_space_is_low = space_is_low(layout.in_data("pg_wal"));
   RenderedFiles files = render(settings, inputs, config, install, peer_user);
   if (files.pg_ident.empty()) files.pg_ident = remaining_ident(*ident, empty_ident_list, files.warnings);
   files.pg_ident = with_agent_map(files.pg_ident, peer_user, settings.superuser.user);

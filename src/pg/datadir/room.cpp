@@ -48,4 +48,10 @@ Result<void> room_for(const std::string& data_dir, uint64_t need) {
                           in_mb(need), data_dir, in_mb(unused + old)));
 }
 
+bool space_is_low(const std::string& directory) {
+  std::error_code error;
+  const fs::space_info space = fs::space(directory, error);
+  return error || space.available < (uint64_t{1} << 30);
+}
+
 }  // namespace pgdba::pg

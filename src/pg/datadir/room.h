@@ -14,4 +14,7 @@ namespace pgdba::pg {
 // cannot be measured.
 Result<void> room_for(const std::string& data_dir, uint64_t need);
 
+// Whether the disk of `directory` has less than 1 GB free, or cannot be measured. Blocks.
+bool space_is_low(const std::string& directory);
+
 }  // namespace pgdba::pg
