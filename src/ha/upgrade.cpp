@@ -316,7 +316,7 @@ std::optional<UpgradeStep> Upgrader::work_as_source() {
   const UpgradeJobResult* stopped = require(UpgradeJob::stop);
   if (stopped == nullptr) return UpgradeStep::pending;
   if (!stopped->clean) {
-    abort(fmt::format("PostgreSQL on {} did not shut down cleanly", self_));
+    abort(fmt::format("PostgreSQL on {} did not shut down cleanly, which empties unlogged tables", self_));
     return std::nullopt;
   }
   out_.state = "running pg_upgrade";

@@ -11,6 +11,8 @@
 #include "base/postgres_versions.h"
 #include "base/text.h"
 #include "pg/config/own_files.h"
+#include "pg/datadir/control.h"
+#include "pg/server/processes.h"
 #include "upgrade/workspace.h"
 
 namespace pgdba::upgrade {
@@ -208,8 +210,12 @@ Result<Column> run_pg_upgrade(Job& job, const std::string& bin_dir, Mode mode) {
   if (ran) return warnings_in(*ran, work);
   const std::string logs = job.layout.in_state("upgrade.log"), details = collect_details(work, logs);
   const std::string text = failure_text(output, work) + " " + details;
-  return fail(Errc::denied, fmt::format("pg_upgrade failed: {} (logs: {})",
-                                        trim(text).empty() ? "it ended without a message" : trim(text), logs));
+  // pg_upgrade renames pg_control only after a clean shutdown.
+  const bool crashed = mode != Mode::check && os::exists(job.layout.in_data("global/pg_control")) &&
+                       !pg::living_postmaster(job.layout) && !pg::says_shut_down(job.layout.data_dir);
+  return fail(Errc::denied, fmt::format("pg_upgrade failed: {} (logs: {}){}",
+                                        trim(text).empty() ? "it ended without a message" : trim(text), logs,
+                                        crashed ? "; the old server crashed, which empties unlogged tables" : ""));
 }
 
 }  // namespace pgdba::upgrade

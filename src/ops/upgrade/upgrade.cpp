@@ -32,12 +32,13 @@ void drop_unused_stanza(UpgradeSession& session) {
     session.progress().warn("an empty stanza may remain in the repository: " + dropped.error().text);
 }
 
-// Call after wait_for_members(). Replicas have no data in unlogged tables.
+// Replicas have no data in unlogged tables.
 void warn_after_failover(UpgradeSession& session) {
   const std::string leader = session.status().leader.value_or(session.record.source);
   if (leader == session.record.source) return;
-  session.progress().warn(
-      fmt::format("{} has replaced {} as the primary, so unlogged tables are empty", leader, session.record.source));
+  session.add_warning(
+      fmt::format("{} replaced {} as the primary after the last upgrade began, which empties unlogged tables", leader,
+                  session.record.source));
 }
 
 // The source aborts the upgrade when these requests stop.
@@ -139,6 +140,7 @@ Outcome<void> upgrade_to_version(UpgradeSession& session) {
     if (auto resumed = session.wait_for_members(record.on_new_version() ? record.to : record.from, ""); !resumed)
       return resumed;
   }
+  if (!record.id.empty() && record.phase == UpgradePhase::aborted) warn_after_failover(session);
   const MemberSight& member = session.site.any_member();
   session.summary.from = session.summary.to = member.status ? member.status->server_version.value_or(0) / 10000 : 0;
   if (session.options.to != 0 && session.options.to == session.summary.from) {

@@ -1,4 +1,4 @@
-"""An upgrade keeps the primary, and thus its unlogged tables, when the primary's agent is the last one to restart."""
+"""An upgrade keeps the unlogged tables despite a slow restart, and reports a failover or crash that empties them."""
 import concurrent.futures
 import os
 import pathlib
@@ -8,13 +8,13 @@ import time
 
 import pytest
 
-from harness.upgrades import upgrade, with_pg_upgrade
+from harness.upgrades import programs, upgrade, with_pg_upgrade
 from harness.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(300)
 
 FAILURE = "sleep 1; exit 1"
-WARNING = "unlogged tables are empty"
+WARNING = "empties unlogged tables"
 
 
 def delay_restart(node, started, wait):
@@ -68,4 +68,17 @@ def test_a_failover_after_an_abort_is_reported(old):
         print(f"failover after {time.monotonic() - began:.1f} s")
     result = upgrade_with_delay(cluster, FAILURE, 1, wait_for_failover)
     assert cluster.primary().sql("select count(*) from scratch")[0] == "0"
+    assert WARNING in result.err
+    cluster.wait_healthy()
+    assert WARNING in upgrade(cluster, "--pg-bin-dir", programs(18), "--dry-run").err
+
+
+def test_a_crash_of_the_old_server_is_reported(old):
+    cluster = old(nodes=1)
+    primary = cluster.primary()
+    primary.sql("create unlogged table scratch as select 7 n")
+    pg_ctl = f"{programs(16)}/pg_ctl -s -D {primary.data}"
+    directory = with_pg_upgrade(cluster, 18, f"{pg_ctl} -l /dev/null start; {pg_ctl} -m immediate stop; exit 1")
+    result = upgrade(cluster, "--pg-bin-dir", directory, "--without-backup", code=1)
+    assert primary.sql("select count(*) from scratch")[0] == "0"
     assert WARNING in result.err
