@@ -6,6 +6,7 @@
 #include <set>
 #include <utility>
 
+#include "agent/surroundings.h"
 #include "ha/waits.h"
 #include "net/log.h"
 #include "pg/sql/stalled_standbys.h"
@@ -177,6 +178,7 @@ void AccessMonitor::restore_peer_login() {
 Task<void> AccessMonitor::ask_candidate(std::string name, std::string api_url) {
   const auto status = co_await node_.ask(std::move(api_url), loop_.after(kSwitchoverCheckTimeout));
   if (!status || !status->pgdba) co_return;
+  if (mentions_full_disk(status->pgdba->problems)) obstacles_.try_emplace(name, "its disk is full; see pgdba doctor");
   const std::optional<bool> login = status->pgdba->agent_login;
   // Older agents log in with the superuser's password.
   const std::string password = logins_.password_problem(local_.settings().superuser.user);

@@ -45,7 +45,8 @@ void OutageCause::complete(Step step, const ha::Completion& completion) {
                                               "pg_rewind failed",
                                               "initdb failed"};
   if (completion.outcome == Outcome::failed) {
-    failures_[step] = fmt::format("{}: {}", kFailures[static_cast<size_t>(step)], cause_in(completion.text));
+    const std::string failure = kFailures[static_cast<size_t>(step)], cause = cause_in(completion.text);
+    failures_[step] = cause.starts_with(failure) ? cause : fmt::format("{}: {}", failure, cause);
   } else if (completion.outcome == Outcome::done && step >= Step::clone) {  // the data has been replaced
     failures_.clear();
     exit_reason_.clear();

@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
+#include <algorithm>
 #include <chrono>
 #include <filesystem>
 #include <set>
@@ -52,6 +53,11 @@ std::vector<std::string> full_disk_problems(const Surroundings& surroundings) {
                               human_bytes(disk.free), human_bytes(disk.size)));
   }
   return out;
+}
+
+bool mentions_full_disk(const std::vector<std::string>& problems) {
+  return std::ranges::any_of(problems,
+                             [](const std::string& text) { return text.find(wire::kDiskIsFull) != std::string::npos; });
 }
 
 }  // namespace pgdba::agent

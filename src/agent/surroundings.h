@@ -23,5 +23,6 @@ struct Surroundings {
 
 Surroundings look_around(const pg::Layout& layout);
 std::vector<std::string> full_disk_problems(const Surroundings& surroundings);
+bool mentions_full_disk(const std::vector<std::string>& problems);
 
 }  // namespace pgdba::agent

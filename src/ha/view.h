@@ -64,6 +64,7 @@ struct Peer {
   uint32_t timeline = 0;
   bool may_lead = true;               // false: by its tags, or its WAL may be incomplete (H4); nobody waits for it to lead
   bool watchdog_failed = false;
+  bool disk_full = false;             // after a crash, it is offered the lock only if no other member qualifies
 };
 
 // The leader's own word, over a replication connection and a query, before we follow it (R1, R3).

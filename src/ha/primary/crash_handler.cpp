@@ -84,7 +84,9 @@ bool CrashHandler::hand_over(Step& step) {
       awaited = std::max(awaited, member.value.tags.failover_priority);  // it may still be writing what it has received
     }
   }
-  const auto priority = [&](const std::string& name) { return step.member(name)->tags.failover_priority; };
+  const auto priority = [&](const std::string& name) {
+    return step.peer(name)->disk_full ? 0 : step.member(name)->tags.failover_priority;
+  };
   std::ranges::stable_sort(candidates, std::greater<>(), priority);
   if (awaited > (candidates.empty() ? 0 : priority(candidates.front())) &&
       step.now < crashed_at_ + waits::kStandbysTellPosition) {
