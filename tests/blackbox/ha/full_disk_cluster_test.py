@@ -1,0 +1,105 @@
+"""Full disks in a cluster with replicas."""
+import contextlib
+import os
+import pathlib
+import shutil
+import subprocess
+
+import pytest
+
+from harness.upgrades import programs
+from harness.waiting import TimedOut, wait_until
+
+MB = 1 << 20
+pytestmark = [pytest.mark.timeout(240), pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount a file system")]
+
+
+@pytest.fixture
+def with_small_disks(make_cluster):
+    """with_small_disks(nodes, *options) returns a healthy cluster in which each member has its own file system."""
+    with contextlib.ExitStack() as cleanup:
+        def make(nodes, *options):
+            cluster = make_cluster(nodes=nodes)
+            cluster.up(*options)
+            cluster.down()
+            for node in cluster.nodes.values():
+                saved = shutil.move(node.folder, node.folder + ".saved")
+                os.mkdir(node.folder)
+                subprocess.run(["mount", "-t", "tmpfs", "-o", "size=400m", "pgdba-test", node.folder], check=True)
+                cleanup.callback(subprocess.run, ["umount", "-l", node.folder], check=True)
+                subprocess.run(["cp", "-a", saved + "/.", node.folder], check=True)
+                shutil.rmtree(saved)
+            cleanup.callback(cluster.down)
+            cleanup.callback(lambda: print(cluster.describe()))
+            cluster.up()
+            cluster.wait_healthy().sql("create table t as select 1 n")
+            return cluster
+        yield make
+
+
+@contextlib.contextmanager
+def filled(node, leaving):
+    filler = pathlib.Path(node.folder, "filler")
+    with filler.open("wb") as file:
+        os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(node.folder).free - leaving)
+    try:
+        yield
+    finally:
+        filler.unlink()
+
+
+def panics(node):
+    return pathlib.Path(node.folder, "log", "postgresql.log").read_text().count("PANIC:")
+
+
+def write_until_panic(node, record_size, seconds=60):
+    before = panics(node)
+
+    def has_panicked():
+        if panics(node) > before:
+            return True
+        node.sql(f"select pg_logical_emit_message(true, 'test', repeat('x', {record_size}))")
+        return False
+    wait_until("PostgreSQL has no space for WAL", seconds, has_panicked)
+
+
+def wait_for_writes(cluster):
+    wait_until("a commit succeeds", 30, lambda: cluster.primary().sql("update t set n = 2 returning n")[0] == "2")
+
+
+def test_a_single_member_returns_after_restarts_with_little_space(with_small_disks):
+    cluster = with_small_disks(1)
+    primary = cluster.primary()
+    with filled(primary, leaving=6 * MB):
+        write_until_panic(primary, MB)
+        # A restart with a sparse segment would succeed, and these writes would then fail within that segment.
+        with contextlib.suppress(TimedOut):
+            write_until_panic(primary, MB, seconds=10)
+    wait_for_writes(cluster)
+
+
+@pytest.mark.parametrize(("version", "nodes", "record_size"), [(15, 2, 3 * MB), (15, 3, 3 * MB), (18, 3, 3 * MB), (18, 3, 40 * MB)])
+def test_standbys_follow_when_the_last_segment_ends_within_a_record(with_small_disks, version, nodes, record_size):
+    cluster = with_small_disks(nodes, "--pg-bin-dir", programs(version))
+    primary = cluster.primary()
+    with filled(primary, leaving=22 * MB):
+        write_until_panic(primary, record_size)
+        wait_until("another member is the primary", 30, lambda: cluster.primary() is not primary)
+        if nodes > 2:
+            wait_for_writes(cluster)
+    cluster.wait_healthy()
+    wait_for_writes(cluster)
+
+
+def test_a_replica_without_space_is_not_chosen(with_small_disks):
+    cluster = with_small_disks(3)
+    primary = cluster.primary()
+    full, other = cluster.replicas()
+    switchover = ["cluster", "switchover", "--name", cluster.name, "--yes", "--timeout", 15]
+    with filled(full, leaving=0):
+        wait_until("the member reports its disk", 30, lambda: "disk is full" in full.rest("/patroni")[1])
+        refusal = cluster.run(*switchover, "--candidate", full.name, code=None)
+        assert refusal.code != 0 and "disk is full" in refusal.err and cluster.primary() is primary, refusal
+        primary.postmaster().kill()
+        wait_until("the other replica is the primary", 10, other.is_primary)
+    cluster.wait_healthy()
