@@ -6,7 +6,6 @@
 #include <chrono>
 
 #include "agent/cluster_record.h"
-#include "agent/incomplete_record.h"
 #include "agent/methods.h"
 #include "agent/replacement.h"
 #include "agent/ui/film_file.h"
@@ -151,7 +150,6 @@ Task<void> Agent::run_core() {
   net::Job diagnosing = loop_.start(outage_.run(), "exit reason");
   net::Job consenting = loop_.start(failsafe_.run(), "failsafe consent");
   net::Job looking = loop_.start(watch_surroundings(), "disks");
-  net::Job skipping = loop_.start(skip_incomplete_records(*this, local_, tally_.surroundings), "incomplete records");
   net::Job backing_up = loop_.start(backups_.run(), "backups");
   net::Job checking_access = loop_.start(access_.run([this] { return await_overdue_renewal(); }), "access checks");
   net::Job rotating = loop_.start(access_.rotation().run(), "password rotation");
@@ -422,6 +420,14 @@ Task<void> Agent::watch_surroundings() {
     co_await await_overdue_renewal();
     co_await settings_check_.poll();
   }
+}
+
+bool Agent::load_passwords() {
+  const wire::PasswordRotation& rotation = access_.rotation().state();
+  settings_.restapi.rotating_passwords = rotation.both_passwords("rest");
+  pooler_relay_.set_rotating_passwords(rotation.both_passwords("pooler"));
+  peers_.set_credentials(settings_);
+  return access_.load_passwords();
 }
 
 void Agent::distribute_settings() {

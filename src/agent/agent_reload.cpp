@@ -1,5 +1,4 @@
-// Reloading of passwords, and POST /reload with `wait_ms` in its body, which is answered when the reload has taken
-// effect.
+// POST /reload with `wait_ms` in its body, which is answered when the reload has taken effect.
 //
 // 200 has `postgres` (whether PostgreSQL has reloaded as well) and `warnings`; 503 is a failure, 504 a timeout, and
 // 400 an invalid `wait_ms`. Patroni and older agents ignore the body and answer 202. Each request waits for a reload
@@ -268,14 +267,6 @@ Task<Result<bool>> Agent::await_reload(std::vector<std::string>& warnings, BootT
     first_failure = failure;
   }
   co_return fail(Errc::timeout, "PostgreSQL has not reloaded yet");
-}
-
-bool Agent::load_passwords() {
-  const wire::PasswordRotation& rotation = access_.rotation().state();
-  settings_.restapi.rotating_passwords = rotation.both_passwords("rest");
-  pooler_relay_.set_rotating_passwords(rotation.both_passwords("pooler"));
-  peers_.set_credentials(settings_);
-  return access_.load_passwords();
 }
 
 }  // namespace pgdba::agent

@@ -17,6 +17,7 @@
 #include "pg/sql/slots.h"
 #include "pg/wal/fork_segment.h"
 #include "pg/wal/history.h"
+#include "pg/wal/incomplete_record.h"
 
 namespace pgdba::agent {
 
@@ -396,6 +397,8 @@ Task<Result<bool>> LocalPg::start(ha::StartPg wanted) {
   if (wanted.as_primary) {
     std::function<Result<void>()> done = [layout = server_.settings().layout] { return pg::brought_in(layout); };
     if (auto noted = co_await durably(std::move(done)); !noted) co_return noted;
+  } else if (auto hidden = co_await pg::hide_incomplete_record(server_, reading_.on_disk); !hidden) {
+    co_return as_bool(std::move(hidden));
   }
   co_return as_bool(co_await server_.start(wanted.as_primary, loop_.after(server_.settings().start_timeout)));
 }

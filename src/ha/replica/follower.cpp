@@ -134,13 +134,30 @@ bool Follower::waits_for_leader(Step& step) const {
   return true;
 }
 
+// A standby that stays at a fork while it requests later WAL tries to complete a record that the new timeline has
+// replaced. The next start repairs this (pg/wal/incomplete_record.h).
+bool Follower::stop_before_gap(Step& step) {
+  const UpstreamHistory* leader = history_.current(step);
+  if (leader == nullptr || !step.running() || step.pg().on_disk.upstream != PgConfig::Upstream::member) return false;
+  const model::PgAnswers& answers = step.answers();
+  const bool at_fork =
+      std::ranges::any_of(leader->ends, [&](const auto& end) { return end.second == answers.replay_lsn; });
+  if (!at_fork || answers.flush_lsn <= answers.replay_lsn || answers.wal_exhausted || answers.replay_paused)
+    return false;
+  if (fork_wait_.fork != answers.replay_lsn) fork_wait_ = {answers.replay_lsn, step.now + 2s};
+  if (step.waits_until(fork_wait_.stop_at)) return false;
+  fork_wait_.stop_at = step.now + 1min;
+  stop_fast(step, "local WAL ends within a record that the new timeline has replaced");
+  return true;
+}
+
 void Follower::join_leader(Step& step, const PgConfig& want) {
   if (!follows_archive(step) || !step.running()) step.observe(50ms);
   if (step.running() && replacement_.cloned_from_replica()) replacement_.distrust_copy();
   if (missing_wal_.gone_in_this_term(step) && !follows_archive(step)) return handle_missing_wal(step);
   if (step.self.has_replica_methods && step.running() && step.answers().starved)
     replacement_.distrust_copy();  // it may be a backup
-  if (waits_for_leader(step)) return;
+  if (waits_for_leader(step) || stop_before_gap(step)) return;
   if (step.stopped() && !step.pg().wal_end && !replacement_.copied_from_leader(step))
     return server_.measure_wal(step, "checking whether local WAL has diverged from the leader");
   const Divergence::Finding found = divergence_.find(step);

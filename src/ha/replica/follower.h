@@ -49,6 +49,7 @@ class Follower {
   bool conflict_delays_writes(Step& step) const;
   bool keep_streaming(Step& step, const model::PgConfig& want);
   bool waits_for_leader(Step& step) const;
+  bool stop_before_gap(Step& step);
   void join_leader(Step& step, const model::PgConfig& want);
   void await_history(Step& step, const std::string& why);
   void handle_missing_wal(Step& step);
@@ -65,6 +66,12 @@ class Follower {
   DataReplacement& replacement_;
   Rejoin& rejoin_;
   RemotePrimary& remote_;
+
+  struct ForkWait {
+    Lsn fork;
+    BootTime stop_at{};
+  };
+  ForkWait fork_wait_;
 };
 
 }  // namespace pgdba::ha

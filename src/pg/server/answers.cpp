@@ -195,7 +195,8 @@ std::optional<RawAnswers> read_answers(const net::Rows& rows, BootTime asked_at,
   // walreceiver waits for some in its main loop (connecting and asking are other wait events).
   out.receiver_has_written = rows.text(0, "written_lsn").has_value();
   bool agreed = out.receiver_has_written || text_of(rows, "receiver_wait") == "WalReceiverMain";
-  out.receiver_streams = text_of(rows, "status") == "streaming" && agreed;
+  const bool ahead_of_upstream = text_of(rows, "receiver_wait") == "WalReceiverUpstreamCatchup";
+  out.receiver_streams = text_of(rows, "status") == "streaming" && agreed && !ahead_of_upstream;
   answers.streaming_timeline =
       out.receiver_streams ? static_cast<uint32_t>(rows.integer(0, "received_tli").value_or(0)) : 0;
   out.sender_host = text_of(rows, "sender_host");

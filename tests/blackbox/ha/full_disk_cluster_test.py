@@ -2,7 +2,9 @@
 import contextlib
 import os
 import pathlib
+import re
 import shutil
+import signal
 import subprocess
 
 import pytest
@@ -48,8 +50,12 @@ def filled(node, leaving):
         filler.unlink()
 
 
+def server_log(node):
+    return pathlib.Path(node.folder, "log", "postgresql.log").read_text()
+
+
 def panics(node):
-    return pathlib.Path(node.folder, "log", "postgresql.log").read_text().count("PANIC:")
+    return server_log(node).count("PANIC:")
 
 
 def write_until_panic(node, record_size, seconds=60):
@@ -87,6 +93,39 @@ def test_standbys_follow_when_the_last_segment_ends_within_a_record(with_small_d
         wait_until("another member is the primary", 30, lambda: cluster.primary() is not primary)
         if nodes > 2:
             wait_for_writes(cluster)
+    cluster.wait_healthy()
+    wait_for_writes(cluster)
+
+
+def test_a_former_primary_streams_the_new_timeline_without_a_gap(with_small_disks):
+    cluster = with_small_disks(3)
+    primary = cluster.primary()
+    with filled(primary, leaving=6 * MB):
+        write_until_panic(primary, 3 * MB)
+        wait_until("another member is the primary", 30, lambda: cluster.primary() is not primary)
+        wait_for_writes(cluster)
+        segment = cluster.primary().sql("select l - (pg_walfile_name_offset(l)).file_offset from pg_switch_wal() l")[0]
+        wait_for_writes(cluster)
+    cluster.wait_healthy()
+    assert re.findall(r"started streaming WAL from primary at (\S+) on timeline 2", server_log(primary))[0] == segment
+
+
+@pytest.mark.parametrize("version", [15, 18])
+def test_a_running_standby_with_an_incomplete_record_is_restarted(with_small_disks, version):
+    cluster = with_small_disks(3, "--pg-bin-dir", programs(version))
+    primary = cluster.primary()
+    with filled(primary, leaving=6 * MB):
+        write_until_panic(primary, 3 * MB)
+        wait_until("another member is the primary", 30, lambda: cluster.primary() is not primary)
+        wait_for_writes(cluster)
+        # While the leader accepts no connection, the agent cannot prepare the start.
+        postmaster = cluster.primary().postmaster()
+        wait_until("a start has failed", 30, lambda: "No space left" in primary.rest("/patroni")[1])
+        postmaster.send(signal.SIGSTOP)
+    try:
+        wait_until("the former primary runs as a standby", 30, primary.postmaster)
+    finally:
+        postmaster.send(signal.SIGCONT)
     cluster.wait_healthy()
     wait_for_writes(cluster)
 
