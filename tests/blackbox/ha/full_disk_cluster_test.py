@@ -127,6 +127,7 @@ def test_a_running_standby_with_an_incomplete_record_is_restarted(with_small_dis
     finally:
         postmaster.send(signal.SIGCONT)
     cluster.wait_healthy()
+    assert re.search("requested start(ing)? point", server_log(primary))
     wait_for_writes(cluster)
 
 
