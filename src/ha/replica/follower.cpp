@@ -137,16 +137,17 @@ bool Follower::waits_for_leader(Step& step) const {
 // A standby that stays at a fork while it requests later WAL tries to complete a record that the new timeline has
 // replaced. The next start repairs this (pg/wal/incomplete_record.h).
 bool Follower::stop_before_gap(Step& step) {
+  if (!step.running() || follows_archive(step) || step.now < next_gap_stop_) return false;
+  constexpr uint64_t kSmallestSegment = 1 << 20;
+  const Lsn replayed = step.answers().replay_lsn, requested = step.answers().written_lsn;
+  if (requested <= replayed || requested.bytes % kSmallestSegment != 0) return false;
+  // The record exists before the promotion, and thus before this member can stream the new timeline.
+  const model::TimelineRecord* record = timeline_record(step, step.leader_timeline());
   const UpstreamHistory* leader = history_.current(step);
-  if (leader == nullptr || !step.running() || step.pg().on_disk.upstream != PgConfig::Upstream::member) return false;
-  const model::PgAnswers& answers = step.answers();
-  const bool at_fork =
-      std::ranges::any_of(leader->ends, [&](const auto& end) { return end.second == answers.replay_lsn; });
-  if (!at_fork || answers.flush_lsn <= answers.replay_lsn || answers.wal_exhausted || answers.replay_paused)
-    return false;
-  if (fork_wait_.fork != answers.replay_lsn) fork_wait_ = {answers.replay_lsn, step.now + 2s};
-  if (step.waits_until(fork_wait_.stop_at)) return false;
-  fork_wait_.stop_at = step.now + 1min;
+  const bool in_history =
+      leader != nullptr && std::ranges::any_of(leader->ends, [&](const auto& end) { return end.second == replayed; });
+  if (!in_history && (record == nullptr || record->begins != replayed)) return false;
+  next_gap_stop_ = step.now + waits::kNextWal;
   stop_fast(step, "local WAL ends within a record that the new timeline has replaced");
   return true;
 }

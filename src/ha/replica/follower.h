@@ -67,11 +67,7 @@ class Follower {
   Rejoin& rejoin_;
   RemotePrimary& remote_;
 
-  struct ForkWait {
-    Lsn fork;
-    BootTime stop_at{};
-  };
-  ForkWait fork_wait_;
+  BootTime next_gap_stop_{};
 };
 
 }  // namespace pgdba::ha

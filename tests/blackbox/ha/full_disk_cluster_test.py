@@ -131,6 +131,21 @@ def test_a_running_standby_with_an_incomplete_record_is_restarted(with_small_dis
     wait_for_writes(cluster)
 
 
+@pytest.mark.parametrize("record_size", [200, 3 * MB])
+def test_a_standby_that_streamed_an_incomplete_record_leaves_no_gap(with_small_disks, record_size):
+    cluster = with_small_disks(3)
+    primary, replicas = cluster.primary(), cluster.replicas()
+    with filled(replicas[0], leaving=6 * MB), filled(replicas[1], leaving=6 * MB):
+        primary.sql(f"select count(pg_logical_emit_message(true, 'test', repeat('x', {record_size}))), set_config('synchronous_commit', 'local', false)"
+                    f" from generate_series(1, {36 * MB // record_size})", seconds=30)
+        wait_until("both replicas lack space", 30, lambda: all("No space left" in server_log(node) for node in replicas))
+        cluster.act("kill", primary.name)
+    wait_for_writes(cluster)
+    standby, = (node for node in replicas if not node.is_primary())
+    assert panics(standby) == 0
+    assert "past the fork" not in pathlib.Path(standby.folder, "log", "patroni.log").read_text()
+
+
 def test_a_replica_without_space_is_not_chosen(with_small_disks):
     cluster = with_small_disks(3)
     primary = cluster.primary()
