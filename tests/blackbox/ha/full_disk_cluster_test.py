@@ -54,6 +54,10 @@ def server_log(node):
     return pathlib.Path(node.folder, "log", "postgresql.log").read_text()
 
 
+def agent_log(node):
+    return pathlib.Path(node.folder, "log", "patroni.log").read_text()
+
+
 def panics(node):
     return server_log(node).count("PANIC:")
 
@@ -122,12 +126,12 @@ def test_a_running_standby_with_an_incomplete_record_is_restarted(with_small_dis
         postmaster = cluster.primary().postmaster()
         wait_until("a start has failed", 30, lambda: "No space left" in primary.rest("/patroni")[1])
         postmaster.send(signal.SIGSTOP)
-    try:
-        wait_until("the former primary runs as a standby", 30, primary.postmaster)
-    finally:
-        postmaster.send(signal.SIGCONT)
+        try:
+            wait_until("the former primary runs as a standby", 30, primary.postmaster)
+        finally:
+            postmaster.send(signal.SIGCONT)
     cluster.wait_healthy()
-    assert re.search("requested start(ing)? point", server_log(primary))
+    assert "local WAL ends within a record" in agent_log(primary)
     wait_for_writes(cluster)
 
 
@@ -143,7 +147,7 @@ def test_a_standby_that_streamed_an_incomplete_record_leaves_no_gap(with_small_d
     wait_for_writes(cluster)
     standby, = (node for node in replicas if not node.is_primary())
     assert panics(standby) == 0
-    assert "past the fork" not in pathlib.Path(standby.folder, "log", "patroni.log").read_text()
+    assert "past the fork" not in agent_log(standby)
 
 
 def test_a_replica_without_space_is_not_chosen(with_small_disks):
