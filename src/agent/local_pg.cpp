@@ -4,8 +4,6 @@
 
 #include <algorithm>
 
-#include "agent/methods.h"
-#include "base/text.h"
 #include "net/log.h"
 #include "net/process.h"
 #include "os/durable.h"
@@ -38,45 +36,7 @@ constexpr Duration kArchiving = 30s;  // for WAL that waits when a primary has s
 constexpr Duration kFirstCommits = 100ms;  // of clients who have waited for a promotion; its checkpoint comes after them
 constexpr Duration kReading = 1s;  // then the reading says that the server does not answer
 
-pg::Login login(const conf::Login& from) {
-  pg::Login to;
-  to.user = from.username;
-  to.password = from.password;
-  to.options = from.options;
-  return to;
-}
-
-std::string first_socket_folder(const conf::AgentSettings& settings) {
-  auto folders = settings.postgresql.parameters.find("unix_socket_directories");
-  if (folders == settings.postgresql.parameters.end()) return {};
-  return std::string(trim(std::string_view(folders->second).substr(0, folders->second.find(','))));
-}
-
 }  // namespace
-
-pg::Settings pg_settings(const conf::AgentSettings& from) {
-  pg::Settings to;
-  to.name = from.name;
-  to.cluster_name = from.scope;
-  to.layout = pg::Layout::beside(from.postgresql.data_dir, first_socket_folder(from));
-  to.bin_dir = from.postgresql.bin_dir;
-  to.config_dir = from.postgresql.config_dir;
-  // Beside our own log where there is a folder for logs, so that whoever rotates and collects those has this one, too.
-  to.log_file = from.log.dir.empty() ? to.layout.in_state("postgresql.log") : from.log.dir + "/postgresql.log";
-  to.database = from.postgresql.database;
-  to.pgpass = from.postgresql.pgpass;
-  to.superuser = login(from.postgresql.superuser);
-  to.replication = login(from.postgresql.replication);
-  to.rewind = login(from.postgresql.rewind);
-  to.create_tablespace = from.postgresql.create_tablespace;
-  to.initdb_options = from.bootstrap.initdb;
-  to.bootstrap_method = bootstrap_method(from);
-  to.basebackup_options = from.postgresql.basebackup;
-  to.rewind_options = from.postgresql.rewind_options;
-  to.post_bootstrap = from.bootstrap.post_bootstrap;
-  to.start_timeout = std::max<Duration>(from.postgresql.pg_ctl_timeout, 1s);  // 0 would let nothing start
-  return to;
-}
 
 LocalPg::LocalPg(net::Loop& loop, pg::Settings settings, std::vector<std::string> bootstrap_hba, std::function<void()> observed)
     : loop_(loop),

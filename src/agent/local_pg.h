@@ -15,7 +15,7 @@
 #include <string>
 #include <vector>
 
-#include "conf/agent_settings.h"
+#include "agent/pg_settings.h"
 #include "guardian/client.h"
 #include "ha/action.h"
 #include "ha/view.h"
@@ -28,8 +28,6 @@
 #include "pg/server/server.h"
 
 namespace pgdba::agent {
-
-pg::Settings pg_settings(const conf::AgentSettings& settings);
 
 class LocalPg {
  public:

@@ -20,7 +20,6 @@ namespace {
 constexpr pool::TimePoint kKnownSecretAfter = 1'000'000;
 // For the superuser of a generated auth_file, whose logins must go on while the primary fails.
 constexpr pool::TimePoint kListedSecretAfter = 150'000;
-constexpr std::string_view kConsole = "pgbouncer";  // its database, and the user that needs no password
 
 void say_dropped(std::string_view name) {
   log::warning("pooler", "dropping database '{}' as it does not exist anymore or inactive auto-database", name);
@@ -463,25 +462,6 @@ pool::Credentials ClientDirectory::credentials(const pool::Pool& pool) {
   }
   shown.keys = secrets_.keys(pool.user);
   return shown;
-}
-
-std::string ClientDirectory::may_use_console(const pool::Client& client, bool) {
-  if (console_rights(client) != ConsoleRights::none) return "";
-  worker_->log(pool::LogLevel::info, &client, "console login refused: the user is not in admin_users or stats_users");
-  return "not allowed";
-}
-
-// Over the unix socket, as the user of this process.
-bool ClientDirectory::owns_process(const pool::Client& client) const {
-  if (client.user_name != kConsole) return false;
-  const auto peer = worker_->peer_process(client);
-  return peer && peer->uid == ::geteuid();
-}
-
-ConsoleRights ClientDirectory::console_rights(const pool::Client& client) const {
-  const conf::PoolerSettings& settings = loaded_->config.settings;
-  if (settings.admin_users.contains(client.user_name) || owns_process(client)) return ConsoleRights::all;
-  return settings.stats_users.contains(client.user_name) ? ConsoleRights::read : ConsoleRights::none;
 }
 
 void ClientDirectory::each_database(const std::function<void(const pool::Database&, const conf::DatabaseEntry&)>& call) const {

@@ -100,6 +100,8 @@ class ClientDirectory : public pool::Directory {
   void forget_client(const pool::Client& client, const pool::Database& database) override;
 
  private:
+  static constexpr std::string_view kConsole = "pgbouncer";  // its database, and the user that needs no password
+
   struct Question {
     uint64_t waiting = 0;  // the client's id; 0: another member has answered
     std::string user{};      // whose secret is asked for, or

@@ -1,6 +1,7 @@
-// Checks logins against the cluster's AccessPolicy.
+// Checks logins against the cluster's AccessPolicy and the console's user lists.
 #include <fmt/format.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <utility>
@@ -75,6 +76,25 @@ std::string ClientDirectory::policy_refusal(const pool::Client& client, std::str
                      rule == nullptr ? "no pg_hba.conf entry" : "pg_hba.conf rejects connection",
                      address.size == 0 ? "[local]" : text_of(address), client.user_name, name,
                      tls ? "SSL encryption" : "no encryption");
+}
+
+std::string ClientDirectory::may_use_console(const pool::Client& client, bool) {
+  if (console_rights(client) != ConsoleRights::none) return "";
+  worker_->log(pool::LogLevel::info, &client, "console login refused: the user is not in admin_users or stats_users");
+  return "not allowed";
+}
+
+// Over the unix socket, as the user of this process.
+bool ClientDirectory::owns_process(const pool::Client& client) const {
+  if (client.user_name != kConsole) return false;
+  const auto peer = worker_->peer_process(client);
+  return peer && peer->uid == ::geteuid();
+}
+
+ConsoleRights ClientDirectory::console_rights(const pool::Client& client) const {
+  const conf::PoolerSettings& settings = loaded_->config.settings;
+  if (settings.admin_users.contains(client.user_name) || owns_process(client)) return ConsoleRights::all;
+  return settings.stats_users.contains(client.user_name) ? ConsoleRights::read : ConsoleRights::none;
 }
 
 }  // namespace pgdba::pooler

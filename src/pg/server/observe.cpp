@@ -4,16 +4,14 @@
 #include <sys/wait.h>
 
 #include <algorithm>
-#include <mutex>
 
 #include "base/postgres_versions.h"
 #include "net/log.h"
 #include "os/durable.h"
 #include "pg/config/start_settings.h"
 #include "pg/conninfo.h"
-#include "pg/datadir/control.h"
-#include "pg/datadir/file_facts.h"
 #include "pg/server/answers.h"
+#include "pg/server/data_dir_observer.h"
 #include "pg/server/local_login.h"
 #include "pg/server/log_tail.h"
 #include "pg/server/processes.h"
@@ -35,7 +33,7 @@ using model::PgProcess;
 constexpr Duration kConnecting = 1s;
 constexpr Duration kLongestConnecting = 8s;
 constexpr Duration kReloadConfirmed = 50ms;  // the Server is at it, and its answer saves a new connection
-constexpr Duration kRareThings = 2s;  // settings that wait for a restart; pg_control of a running server
+constexpr Duration kRareThings = 2s;  // settings that wait for a restart
 
 }  // namespace
 
@@ -79,16 +77,8 @@ struct Observer::Impl {
   uint64_t incarnation = 0;
   PostmasterFacts learned;
 
-  std::optional<FileFacts> last_files;  // when they cannot be read in time, they are what they were
-  std::shared_ptr<std::mutex> reading_files = std::make_shared<std::mutex>();
-  std::string unreadable;               // why, as it was logged last
-  std::string denied;                   // the same, of PostgreSQL not letting us in
-  int64_t control_ns = 0;
-  int64_t control_inode = 0;
-  BootTime control_read{};
-  bool control_before_up = true;        // the last reading found no server that was up
-  std::optional<Result<ControlData>> control;
-  bool seen_bad = false;
+  DataDirObserver data_dir{server};
+  std::string denied;  // the last logged reason for which PostgreSQL rejected the agent
   std::optional<bool> panicked;  // what the log said of the end of this incarnation
   uint64_t panicked_in = 0;
   int crashed_pid = 0;
@@ -96,7 +86,6 @@ struct Observer::Impl {
   uint64_t examined_changes = 0;   // those that learned.pending_restart reflects
   std::string not_archived;
 
-  Task<void> read_data_dir(LocalPg& out, BootTime deadline);
   Task<void> read_processes(LocalPg& out);
   Task<void> read_log(LocalPg& out, BootTime deadline);
   Task<void> ask(LocalPg& out, BootTime deadline);
@@ -113,78 +102,6 @@ struct Observer::Impl {
 void Observer::Impl::forget_postmaster() {
   learned = {};
   db.reset();
-}
-
-Task<void> Observer::Impl::read_data_dir(LocalPg& out, BootTime deadline) {
-  auto fresh_files = std::make_shared<std::optional<FileFacts>>();
-  std::function<Result<void>()> read = [fresh_files, layout = server.settings().layout, known = server.histories(),
-                                        reading = reading_files]() -> Result<void> {
-    // A reading that was given up may still be under way on a disk that hangs.
-    std::unique_lock lock(*reading, std::try_to_lock);
-    if (!lock.owns_lock()) return fail(Errc::timeout, "the previous read is still in progress");
-    auto facts = read_files(layout, *known);
-    if (!facts) return tl::unexpected(facts.error());
-    fresh_files->emplace(std::move(*facts));
-    return {};
-  };
-  // Never before anything was read may it look as if there were nothing: somebody would make a new data directory.
-  do {
-    BootTime limit = last_files ? loop.now() + (deadline - loop.now()) / 2 : loop.after(24h);
-    auto done = co_await net::with_deadline(loop, loop.offload(read), limit);
-    if (done) {
-      last_files = std::move(**fresh_files);
-      unreadable.clear();
-    } else if (done.error().code != Errc::timeout && unreadable != done.error().text) {
-      unreadable = done.error().text;
-      log::error("pg", "could not read the data directory, keeping its last known state: {}", unreadable);
-    }
-    if (!last_files) co_await loop.sleep_for(200ms);
-  } while (!last_files);
-  const FileFacts& files = *last_files;
-  out.data = files.data;
-  out.unusable_why = files.unusable_why;
-  out.timeline_starts = files.histories->starts;
-  out.history_files = files.histories->files;
-  out.timeline_nonces = files.nonces;
-  out.novote = files.novote;
-  out.users_missing = files.users_missing;
-  out.fresh_copy = files.fresh_copy;
-  out.standby_signal = files.standby_signal;
-  out.newcomer = files.newcomer;
-  out.on_disk = files.on_disk;
-  if (files.data != DataDir::present) co_return;
-  bool changed = !control || !*control || files.control_ns != control_ns || files.control_inode != control_inode;
-  // A server that came up says there whether it recovers: what was read before it did is no word about it (the core goes by it
-  // when the server does not answer).
-  const bool came_up = out.process == PgProcess::running && control_before_up;
-  control_before_up = out.process == PgProcess::stopped || out.process == PgProcess::starting;
-  bool due = !control || out.process == PgProcess::stopped || came_up || loop.now() >= control_read + kRareThings;
-  while (changed && due) {
-    auto answer = co_await read_control(loop, server.install(), server.settings().layout.data_dir,
-                                        control ? deadline : loop.after(5s));
-    // Without an answer in time nothing is known, least of all that the file is bad; and a bad one is looked at twice,
-    // because a running server may just have been writing it.
-    bool bad = !answer && answer.error().code == Errc::invalid;
-    if (answer || (bad && seen_bad && (!control || out.process == PgProcess::stopped))) {
-      seen_bad = false;
-      control = std::move(answer);
-      control_ns = files.control_ns;
-      control_inode = files.control_inode;
-      control_read = loop.now();
-      break;
-    }
-    seen_bad = bad;
-    if (control && !bad) break;
-    co_await loop.sleep_for(20ms);
-    if (control && out.process != PgProcess::stopped) break;
-  }
-  if (control && *control) {
-    out.control = (*control)->file;
-    out.pristine = is_pristine(files.initdb, *out.control);
-  } else if (control) {
-    // Whatever the reason (a disk error, pg_controldata killed, the file damaged): it is not for us to give this data up.
-    out.unusable_why = control->error().text;
-  }
 }
 
 Task<void> Observer::Impl::read_processes(LocalPg& out) {
@@ -337,7 +254,7 @@ Task<void> Observer::Impl::conclude_standby(RawAnswers& raw, const std::optional
     auto timeline = co_await replayed_timeline(at, deadline);
     answers.timeline = timeline.value_or(0);
   } else if (learned.received_timeline != 0 && !restored) {
-    answers.timeline = timeline_at(last_files->histories->all, learned.received_timeline, answers.flush_lsn);
+    answers.timeline = timeline_at(data_dir.files().histories->all, learned.received_timeline, answers.flush_lsn);
   } else if (learned.exhausted && raw.receive_lsn <= answers.replay_lsn) {
     auto timeline = co_await replayed_timeline(at, deadline);
     answers.timeline = timeline.value_or(0);
@@ -365,7 +282,7 @@ Task<void> Observer::Impl::conclude_standby(RawAnswers& raw, const std::optional
 
 // Of a paused replay: whether it waits for greater settings. pg_control has the primary's since the record was read that raised them.
 Task<bool> Observer::Impl::outgrown(BootTime deadline) {
-  if (!control || !*control || !db) co_return false;
+  if (data_dir.control() == nullptr || !db) co_return false;
   auto rows = co_await db->query("SELECT name, setting FROM pg_settings", {}, deadline);
   if (!rows) co_return false;
   std::map<std::string, std::string> running;
@@ -373,7 +290,7 @@ Task<bool> Observer::Impl::outgrown(BootTime deadline) {
     std::string name(rows->text(i, "name").value_or(""));
     if (is_bounded_by_primary(name)) running[name] = rows->text(i, "setting").value_or("");
   }
-  co_return !start_settings(running, **control, {}, false).raised.empty();
+  co_return !start_settings(running, *data_dir.control(), {}, false).raised.empty();
 }
 
 Task<void> Observer::Impl::ask_rare_things(const std::string& generation, bool in_recovery, BootTime deadline) {
@@ -452,11 +369,11 @@ Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
     learned.proved_nonce.clear();
     learned.drained.reset();
     learned.received_timeline = 0;
-    for (const History& history : last_files->histories->all) {
+    for (const History& history : data_dir.files().histories->all) {
       if (history.timeline == raw->answers.timeline) raw->answers.timeline_ends = history.ends;
     }
   }
-  for (model::Slot& slot : raw->answers.slots) slot.made = last_files && last_files->made_slots.contains(slot.name);
+  for (model::Slot& slot : raw->answers.slots) slot.made = data_dir.files().made_slots.contains(slot.name);
   if (raw->answers.replay_paused) raw->answers.outgrown = co_await outgrown(deadline);
   co_await ask_rare_things(raw->generation, raw->answers.in_recovery, deadline);
   raw->answers.not_archived = not_archived;
@@ -477,7 +394,7 @@ Observer::~Observer() = default;
 
 void Observer::parameters_changed() { ++impl_->parameter_changes; }
 
-uint64_t Observer::wal_segment_size() const { return impl_->control && *impl_->control ? (*impl_->control)->segment_size : 0; }
+uint64_t Observer::wal_segment_size() const { return impl_->data_dir.control() != nullptr ? impl_->data_dir.control()->segment_size : 0; }
 
 void Observer::set_members(std::map<std::string, std::string> conn_url_by_name) {
   impl_->members = std::move(conn_url_by_name);
@@ -494,7 +411,7 @@ Task<LocalPg> Observer::observe(BootTime deadline) {
     it.incarnation = out.incarnation;
   }
   if (out.process == PgProcess::stopped) it.db.reset();
-  co_await it.read_data_dir(out, deadline);
+  co_await it.data_dir.read(out, deadline);
   co_await it.read_log(out, deadline);
   // The mark of a copy says nothing of a PANIC, which wants one of its own (H4).
   if (out.exit_after_panic && out.fresh_copy) out.novote = out.fresh_copy = false;

@@ -1,0 +1,44 @@
+// Determines the end of WAL of a Server that no longer writes.
+#include <atomic>
+
+#include "pg/datadir/control.h"
+#include "pg/datadir/marks.h"
+#include "pg/server/server.h"
+#include "pg/wal/wal_end.h"
+
+namespace pgdba::pg {
+
+Task<Result<WalEnd>> Server::last_record(ControlData control, BootTime deadline) {
+  // Shared with the helper thread, which may outlive this task.
+  auto stop = std::make_shared<std::atomic<bool>>(false);
+  struct StopAtEnd {
+    std::shared_ptr<std::atomic<bool>> flag;
+    ~StopAtEnd() { *flag = true; }
+  } stop_at_end{stop};
+  std::function<Result<WalEnd>()> find = [layout = settings_.layout, data = control, stop,
+                                          known = histories_]() -> Result<WalEnd> {
+    auto histories = known->read(layout);
+    if (!histories) return tl::unexpected(histories.error());
+    return find_wal_end(layout, data, (*histories)->all, *stop);
+  };
+  auto found = co_await net::with_deadline(loop_, loop_.offload(find), deadline);
+  if (!found) co_return tl::unexpected(std::move(found.error()).context("while determining the end of WAL"));
+  co_return *found;
+}
+
+Task<Result<void>> Server::measure_wal(BootTime deadline) {
+  auto found = co_await find_end_of_wal(deadline);
+  // pg_rewind copies pages that are newer than the WAL that it copies. Until the rest has been streamed, it is the
+  // position of those pages that must be in the leader's history (R3).
+  if ((found || found.error().code == Errc::invalid) && is_fresh_copy(settings_.layout)) {
+    auto control = co_await read_control(loop_, install_, settings_.layout.data_dir, deadline);
+    if (!control) co_return tl::unexpected(control.error());
+    if (control->min_recovery > (found ? found->lsn : Lsn{}))
+      found = WalEnd{control->min_recovery_timeline, control->min_recovery, 0};
+  }
+  if (!found) co_return tl::unexpected(found.error());
+  wal_end_ = model::Position{.term = 0, .timeline = found->timeline, .lsn = found->lsn};
+  co_return Result<void>{};
+}
+
+}  // namespace pgdba::pg
