@@ -103,6 +103,10 @@ void Shutdown::stop_leader(Step& step) {
 void Shutdown::stop_unobserved_leader(Step& step) {
   if (!step.local_ready()) return;
   const Requests::Shutdown& request = *requests_.shutdown();
+  // The start may already have finished. An immediate stop would then empty unlogged tables.
+  const bool starts_as_primary = step.pg().process == model::PgProcess::starting && !step.pg().standby_signal;
+  if (starts_as_primary && !request.force && step.now < request.since + waits::kHandOverToLeave)
+    return step.say("shutting down: waiting for PostgreSQL to finish starting");
   const bool slow = step.pg().process == model::PgProcess::running && step.pg().query_timed_out;
   if (request.force || !tenure_.has_led() || !(slow || step.serves_unobserved())) return stop_now(step, kShuttingDown);
   if (slow && step.now < request.since + waits::kHandOverToLeave)

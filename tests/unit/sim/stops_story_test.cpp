@@ -33,6 +33,17 @@ TEST(StopsStory, an_earlier_switchover_does_not_prevent_the_offer_of_an_exiting_
   EXPECT_NE(decided.find("may take the lock"), std::string::npos) << decided;
 }
 
+TEST(StopsStory, a_primary_that_is_starting_is_shut_down_cleanly) {
+  Story story;
+  story.run("b: agent stopped\nc: agent stopped\nwait 10s\na: agent stopped\nwait 10s\na: agent started");
+  World& world = story.world();
+  const Postgres& pg = world.node(0).pg;
+  for (int i = 0; i < 10'000 && !pg.is_primary(); ++i) world.run_until(world.events.now() + 1ms);
+  ASSERT_TRUE(pg.is_primary());
+  const std::string decided = story.run("a: agent stopped\nwait 10s");
+  EXPECT_EQ(pg.dir.control, model::ControlState::shut_down) << decided;
+}
+
 TEST(StopsStory, failover_priority_counts_in_planned_changes) {
   Story story([](Plan& plan) { plan.tags[2].failover_priority = 2; });
   expect_story(story, R"(
