@@ -38,7 +38,7 @@ AccessMonitor::AccessMonitor(net::Loop& loop, rest::Node& node, LocalPg& local, 
       wake_(loop),
       checked_(loop) {
   local_.check_before_hand_over = [this] { return check_before_switchover(); };
-  local_.check_after_checkpoint = [this] { return check_candidate_streams(); };
+  local_.check_after_checkpoint = [this] { return check_after_checkpoint(); };
 }
 
 bool AccessMonitor::load_passwords() {
@@ -221,6 +221,17 @@ Task<void> AccessMonitor::check_before_switchover() {
     questions.push_back(ask_candidate(name, member.value.api_url));
   }
   co_await loop_.all(std::move(questions));
+}
+
+Task<void> AccessMonitor::check_after_checkpoint() {
+  std::vector<Task<void>> checks;
+  checks.push_back(check_candidate_streams());
+  if (shutting_down_ && node_.cluster() != nullptr) {
+    for (const auto& [name, member] : node_.cluster()->members) {
+      if (member.value.replication_state == "streaming") checks.push_back(ask_candidate(name, member.value.api_url));
+    }
+  }
+  co_await loop_.all(std::move(checks));
 }
 
 // The checkpoint has written WAL, so a stalled stream shows even on an idle primary.

@@ -40,6 +40,7 @@ class AccessMonitor {
   Task<bool> inspect_catalogs();
   Task<void> repair(const pg::AccessFacts& facts);
   Task<void> check_before_switchover();
+  Task<void> check_after_checkpoint();
   Task<void> check_candidate_streams();
   Task<void> ask_candidate(std::string name, std::string api_url);
   void restore_peer_login();
