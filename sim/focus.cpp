@@ -135,6 +135,7 @@ const std::map<std::string_view, Recipe> kRecipes = {
     {"w14", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
     {"l3", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
     {"r6", {SyncMode::quorum, {Kind::scene}, 12s, calm}},
+    {"r7", {SyncMode::quorum, {Kind::scene}, 8s, calm}},
     {"l5", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
     {"l7", {SyncMode::quorum, {Kind::scene}, 6s,
             [](Plan& plan, Random& random) {
@@ -289,7 +290,7 @@ const std::vector<Focus>& focuses() {
       {"q1", 40}, {"q2", 40}, {"q3", 40}, {"q4", 40}, {"q5", 40}, {"q6", 40}, {"q7", 40},
       {"f1", 20}, {"f2", 20}, {"f3", 20}, {"f4", 20}, {"f5", 20}, {"f6", 20},
       {"m1", 200}, {"m2", 200}, {"m3", 60}, {"w15", 20},
-      {"g9", 40}, {"r5", 40, true}, {"r6", 40, true},
+      {"g9", 40}, {"r5", 40, true}, {"r6", 40, true}, {"r7", 20, true},
       {"t1", 60}, {"t2", 60}, {"t3", 20}, {"t4", 20},
   };
   return all;

@@ -32,6 +32,7 @@ void Postgres::start() {
   exit_unexpected = false;
   exit_after_panic = false;
   told_to_stop = false;
+  if (measured_ && dir.on_disk.upstream == model::PgConfig::Upstream::member) dir.incomplete_after.reset();  // the agent hides it
   measured_ = false;
   dying_at_.reset();
   killed_ = false;

@@ -46,6 +46,7 @@ struct DataDirectory {
   std::map<uint32_t, Lsn> timeline_starts;
   std::map<uint32_t, Lsn> empty_timelines;  // history files of timelines without local WAL, and where they begin
   Wal wal;
+  std::optional<RecordId> incomplete_after;  // a part of the next record fills the last segment (R7)
   model::ControlState control = model::ControlState::unknown;
   size_t checkpoint = 0;  // where recovery begins
   size_t oldest = 0;      // the first record that others can still be sent
@@ -156,6 +157,7 @@ class Postgres {
   [[nodiscard]] uint32_t timeline() const;
   [[nodiscard]] Duration disk_hangs_for() const;
   [[nodiscard]] bool exhausted() const { return recovery_.exhausted; }
+  [[nodiscard]] bool has_incomplete_record() const { return !dir.wal.empty() && dir.incomplete_after == dir.wal.back(); }
   size_t replayed() const { return recovery_.replayed; }
   [[nodiscard]] Lsn reported_position() const;  // understated until the local log is exhausted
   void look(model::LocalPg& out) const;

@@ -86,6 +86,7 @@ void Postgres::look(model::LocalPg& out) const {
     }
   } else {
     a.wal_exhausted = recovery_.exhausted;
+    a.incomplete_record = recovery_.exhausted && has_incomplete_record();
     a.replay_paused = a.outgrown = recovery_.outgrown;
     if (recovery_.exhausted && !recovery_.outgrown && world_.events.now() >= recovery_.replay_blocked_until)
       a.replay_lsn = end();

@@ -249,6 +249,8 @@ void Postgres::deliver(const std::shared_ptr<Connection>& connection, const Wal&
   if (!connection->down_open || receiver_ != connection) return;
   if (!connection->diverged) {
     if (world_.records[batch.front()].index != dir.wal.size()) return;
+    if (has_incomplete_record() && world_.records[batch.front()].timeline != timeline())
+      world_.checkers.violate("A", world_.name(member_) + " acknowledges WAL beyond a gap (R7)");
     append_copies(batch, 0, batch.size());
     advance_replay();
     pump();  // cascading

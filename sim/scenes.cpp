@@ -131,6 +131,17 @@ class Scene : public SceneBase {
            [this, writing] { power_off(writing(), 3 * ttl); }, 2 * ttl);
   }
 
+  // L fails after it has sent a complete segment that ends within a record.
+  void r7() {
+    power_off(l, draw(dice, ttl * 3 / 2, ttl * 3));
+    later(50ms, [this] {
+      for (int member : {l, b, c}) {
+        DataDirectory& dir = w.node(member).pg.dir;
+        if (!dir.wal.empty()) dir.incomplete_after = dir.wal.back();
+      }
+    });
+  }
+
   void l5() { w.node(l).kill_agent(draw(dice, 50ms, 300ms)); }
 
   // L's key vanishes; L knows that and no more. B leads and dies, and its key vanishes, too. Only then L's attempt to take the
@@ -441,7 +452,7 @@ void play_scene(World& world, std::string_view rule, uint64_t dice) {
       {"l3", &Scene::l3}, {"l5", &Scene::l5}, {"h2", &Scene::h2}, {"s1", &Scene::s1}, {"y1", &Scene::y1}, {"y4", &Scene::y4}, {"r2", &Scene::r2}, {"r6", &Scene::r6},
       {"w14", &Scene::w14}, {"l7", &Scene::l7}, {"l8", &Scene::l8}, {"l9", &Scene::l9}, {"d1", &Scene::d1}, {"d2", &Scene::d2}, {"g7", &Scene::g7}, {"g8", &Scene::g8},
       {"q1", &Scene::q1}, {"q2", &Scene::q2}, {"q3", &Scene::q3}, {"q4", &Scene::q4}, {"q5", &Scene::q5}, {"q6", &Scene::q6}, {"q7", &Scene::q7},
-      {"t1", &Scene::t1}, {"t2", &Scene::t2}, {"w15", &Scene::w15}, {kPatroniFocus, &Scene::migrate},
+      {"t1", &Scene::t1}, {"t2", &Scene::t2}, {"w15", &Scene::w15}, {"r7", &Scene::r7}, {kPatroniFocus, &Scene::migrate},
   };
   if (rule == "d5") return restore_outdated_etcd(world);
   if (rule == "d6") return give_up_forced_leader(world);

@@ -61,6 +61,7 @@ const std::vector<RuleName>& rule_names() {
       {"r5", &Rules::r5_relay_must_deliver, "a member follows the leader if its relay cannot deliver WAL"},
       {"r4", &Rules::r4_history_files, "a primary has a history file for each timeline before its own"},
       {"r6", &Rules::r6_discard_unused, "the history file of an abandoned timeline is removed"},
+      {"r7", &Rules::r7_no_gap, "a standby with an incomplete record is restarted before it follows"},
       {"q1", &Rules::q1_honor_grant, "a member does not vote on grounds of silence while its grant lasts"},
       {"q2", &Rules::q2_wait_after_start, "a member does not vote on grounds of silence for ttl/2 after its start or a new timeout"},
       {"q3", &Rules::q3_no_grant_after_vote, "a frozen voter grants no lease to the term that it voted against"},

@@ -70,6 +70,7 @@ struct RejoinRules {
   bool r4_history_files = true;        // a primary has a history file for each timeline before its own
   bool r5_relay_must_deliver = true;   // a member follows the leader if its relay cannot deliver WAL
   bool r6_discard_unused = true;       // the history file of an abandoned timeline is removed
+  bool r7_no_gap = true;               // a standby with an incomplete record is restarted before it follows
 };
 
 struct StandbyClusterRules {

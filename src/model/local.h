@@ -107,6 +107,8 @@ struct PgAnswers {
   // Standby: it has come to the end of the WAL on its disk since its postmaster started (W4). Without this its
   // position is not known, however far `flush_lsn` is.
   bool wal_exhausted = false;
+  // Standby: the WAL after `replay_lsn` continues in another segment (R7). Known without a stream, and at a fork.
+  bool incomplete_record = false;
   std::string streaming_from;     // member name whose walsender feeds our walreceiver; empty: no walreceiver streams
   uint32_t streaming_timeline = 0;
   int receiver_pid = 0;           // of the walreceiver; 0: there is none

@@ -35,6 +35,7 @@ class LocalServer {
   // promoted without the archived WAL. Returns true while it does.
   static bool restart_for_archive(Step& step);
 
+  [[nodiscard]] bool start_failed() const { return failed_starts_ > 0; }
   [[nodiscard]] bool may_write() const { return may_write_; }
   void set_may_write(bool value) { may_write_ = value; }
   [[nodiscard]] BootTime stopped_since() const { return stopped_since_; }  // 0 unless it is stopped

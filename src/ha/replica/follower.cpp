@@ -33,6 +33,7 @@ void Follower::replicate(Step& step) {
     if (step.stopped()) server_.start_standby(step, "the leader's address is not known yet");
     return;
   }
+  if (step.stopped() && server_.start_failed()) source_.avoid_relay(step);  // a start can require its history (R7)
   source_.choose(step);
   remote_.warn_of_blocked_clients(step);
   stop_stranded_copy(step);
@@ -40,6 +41,7 @@ void Follower::replicate(Step& step) {
     return step.observe(50ms);
   if (step.stopped() && step.processes_remain()) return;
   const PgConfig want = streaming_config(step);
+  if (stop_before_gap(step)) return;
   if (conflict_delays_writes(step)) return void(step.emit(EndRecoveryConflict{}, "writes wait for this member"));
   if (follows_archive(step) && !step.rules.g9_archive_checked) return follow_archive(step);
   if (follows_archive(step) || on_replaced_timeline(step) || !keep_streaming(step, want)) join_leader(step, want);
@@ -134,21 +136,21 @@ bool Follower::waits_for_leader(Step& step) const {
   return true;
 }
 
-// A standby that stays at a fork while it requests later WAL tries to complete a record that the new timeline has
-// replaced. The next start repairs this (pg/wal/incomplete_record.h).
+// R7. The next start hides the incomplete record (pg/wal/incomplete_record.h).
 bool Follower::stop_before_gap(Step& step) {
-  if (!step.running() || follows_archive(step) || step.now < next_gap_stop_) return false;
-  constexpr uint64_t kSmallestSegment = 1 << 20;
-  const Lsn replayed = step.answers().replay_lsn, requested = step.answers().written_lsn;
-  if (requested <= replayed || requested.bytes % kSmallestSegment != 0) return false;
+  if (!step.rules.r7_no_gap || !step.running() || !step.answers().incomplete_record || follows_archive(step))
+    return false;
+  const Lsn replayed = step.answers().replay_lsn;
   // The record exists before the promotion, and thus before this member can stream the new timeline.
   const model::TimelineRecord* record = timeline_record(step, step.leader_timeline());
   const UpstreamHistory* leader = history_.current(step);
   const bool in_history =
       leader != nullptr && std::ranges::any_of(leader->ends, [&](const auto& end) { return end.second == replayed; });
   if (!in_history && (record == nullptr || record->begins != replayed)) return false;
+  step.say("local WAL ends within a record that the new timeline has replaced");
+  if (step.waits_until(next_gap_stop_)) return true;
   next_gap_stop_ = step.now + waits::kNextWal;
-  stop_fast(step, "local WAL ends within a record that the new timeline has replaced");
+  stop_fast(step, step.state());
   return true;
 }
 
@@ -158,7 +160,7 @@ void Follower::join_leader(Step& step, const PgConfig& want) {
   if (missing_wal_.gone_in_this_term(step) && !follows_archive(step)) return handle_missing_wal(step);
   if (step.self.has_replica_methods && step.running() && step.answers().starved)
     replacement_.distrust_copy();  // it may be a backup
-  if (waits_for_leader(step) || stop_before_gap(step)) return;
+  if (waits_for_leader(step)) return;
   if (step.stopped() && !step.pg().wal_end && !replacement_.copied_from_leader(step))
     return server_.measure_wal(step, "checking whether local WAL has diverged from the leader");
   const Divergence::Finding found = divergence_.find(step);

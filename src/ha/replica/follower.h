@@ -2,6 +2,8 @@
 //
 // Invariant (R1, R3): PostgreSQL streams only onto WAL that is an ancestor of the leader's.
 //
+// Invariant (R7): a running standby whose WAL ends within a record is not directed to a timeline that begins there.
+//
 // Invariant (G4, G9): a former primary admits clients only once the leader's history contains its WAL and the leader
 // itself admits clients.
 #pragma once

@@ -40,6 +40,12 @@ bool WalSource::relay_has_failed(const Step& step, bool from_archive) {
   return step.now >= connect_by_;
 }
 
+void WalSource::avoid_relay(const Step& step) {
+  if (relay_.empty()) return;
+  avoided_ = std::exchange(relay_, {});
+  avoided_until_ = step.now + waits::kRelayRetry;
+}
+
 void WalSource::choose(Step& step) {
   select_relay(step);
   warn_of_archive(step);
@@ -68,10 +74,7 @@ void WalSource::select_relay(Step& step) {
     end_of_wal_ = {};
     connect_by_ = step.now + waits::kRelayDelivers;
   }
-  if (!relay_.empty() && relay_has_failed(step, chain.from_archive)) {
-    avoided_ = std::exchange(relay_, {});
-    avoided_until_ = step.now + waits::kRelayRetry;
-  }
+  if (!relay_.empty() && relay_has_failed(step, chain.from_archive)) avoid_relay(step);
   const bool applies = !requested.empty() && requested != step.self.name && requested != step.leader_name();
   if (!applies || !relay_.empty() || model::is_nostream(step.self.tags)) return;
   step.warn(fmt::format("following the leader instead of {} (replicatefrom): {}", requested,

@@ -21,6 +21,8 @@ class WalSource {
 
   // Called in each step of a replica that knows the leader's member key.
   void choose(Step& step);
+  // Follows the leader for a while instead of the current relay.
+  void avoid_relay(const Step& step);
 
   // The member to stream from; empty for the leader.
   [[nodiscard]] const std::string& relay() const { return relay_; }

@@ -95,4 +95,12 @@ Task<void> DataDirObserver::read(model::LocalPg& out, BootTime deadline) {
   }
 }
 
+Task<Result<WalTail>> DataDirObserver::wal_tail(model::Position end, BootTime deadline) {
+  if (control() == nullptr) co_return fail(Errc::unavailable, "could not read pg_control");
+  const std::function<Result<WalTail>()> work = [layout = server_.settings().layout, size = control()->segment_size,
+                                                 histories = files_->histories,
+                                                 end] { return read_wal_tail(layout, size, histories->all, end); };
+  co_return co_await read_exclusively(loop_, reading_tail_, work, deadline);
+}
+
 }  // namespace pgdba::pg

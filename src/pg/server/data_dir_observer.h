@@ -12,6 +12,7 @@
 #include "pg/datadir/control.h"
 #include "pg/datadir/file_facts.h"
 #include "pg/server/server.h"
+#include "pg/wal/wal_tail.h"
 
 namespace pgdba::pg {
 
@@ -25,6 +26,7 @@ class DataDirObserver {
   // These are valid after the first read().
   [[nodiscard]] const FileFacts& files() const { return *files_; }
   [[nodiscard]] const ControlData* control() const { return control_ && *control_ ? &**control_ : nullptr; }
+  Task<Result<WalTail>> wal_tail(model::Position end, BootTime deadline);
 
  private:
   Task<void> refresh_files(BootTime deadline);
@@ -35,6 +37,7 @@ class DataDirObserver {
 
   std::optional<FileFacts> files_;
   std::shared_ptr<std::mutex> reading_files_ = std::make_shared<std::mutex>();
+  std::shared_ptr<std::mutex> reading_tail_ = std::make_shared<std::mutex>();
   std::string logged_error_;
 
   std::optional<Result<ControlData>> control_;

@@ -1,6 +1,8 @@
 // Determines the end of WAL of a Server that no longer writes.
 #include <atomic>
 
+#include "net/log.h"
+#include "pg/actions.h"
 #include "pg/datadir/control.h"
 #include "pg/datadir/marks.h"
 #include "pg/server/server.h"
@@ -37,6 +39,17 @@ Task<Result<void>> Server::measure_wal(BootTime deadline) {
       found = WalEnd{control->min_recovery_timeline, control->min_recovery, 0};
   }
   if (!found) co_return tl::unexpected(found.error());
+  if (found->tail.gap) {  // it may have acknowledged commits that its position does not include (R7)
+    const std::function<Result<void>()> mark = [layout = settings_.layout] {
+      if (has_novote(layout)) return Result<void>();
+      log::warning("postgres",
+                   "local WAL has a gap, so this member does not vote until it has caught up with a leader");
+      return mark_novote(layout);
+    };
+    const auto marked = co_await net::with_deadline(loop_, on_files(mark), deadline);
+    if (!marked) co_return marked;
+  }
+  incomplete_record_ = found->tail.incomplete_record;
   wal_end_ = model::Position{.term = 0, .timeline = found->timeline, .lsn = found->lsn};
   co_return Result<void>{};
 }

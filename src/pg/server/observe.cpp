@@ -67,6 +67,7 @@ struct Observer::Impl {
     std::string proved_nonce;
     std::optional<Drained> drained;  // at these positions replay was seen to have nothing left to read
     std::optional<KnownTimeline> identified;
+    std::optional<Drained> clean_tail;  // at these positions, there was neither an incomplete record nor a gap
     ProbeCalls calls_before;
     Lsn replay_before;
     BootTime rare_asked{};
@@ -95,6 +96,7 @@ struct Observer::Impl {
   Task<std::optional<uint32_t>> replayed_timeline(Drained at, BootTime deadline);
   Task<void> conclude_standby(RawAnswers& raw, const std::optional<model::PgConfig>& loaded, const ProbeCalls& calls,
                               BootTime deadline);
+  Task<void> check_wal_tail(RawAnswers& raw, BootTime deadline);
   std::string streaming_from(const RawAnswers& raw, const std::optional<model::PgConfig>& loaded) const;
   void forget_postmaster();
 };
@@ -280,6 +282,29 @@ Task<void> Observer::Impl::conclude_standby(RawAnswers& raw, const std::optional
   answers.frozen_nonce = learned.proved_nonce;
 }
 
+// R7: WAL beyond a gap does not count. A voter with a gap has no position, so it is stopped, measured and marked.
+Task<void> Observer::Impl::check_wal_tail(RawAnswers& raw, BootTime deadline) {
+  model::PgAnswers& answers = raw.answers;
+  const FileFacts& files = data_dir.files();
+  const Drained at{raw.receive_lsn, answers.replay_lsn};
+  const bool at_fork = std::ranges::any_of(files.histories->starts, [&](const auto& start) { return start.second == at.replay; });
+  if (answers.timeline == 0 || (raw.receiver_streams && !at_fork) || learned.clean_tail == at) co_return;
+  const model::Position end{0, timeline_at(files.histories->all, answers.timeline, at.replay), at.replay};
+  const auto tail = co_await data_dir.wal_tail(end, deadline);
+  if (!tail) {
+    answers.wal_exhausted = false;
+    co_return;
+  }
+  answers.incomplete_record = tail->incomplete_record;
+  if (tail->gap) {
+    answers.flush_lsn = answers.written_lsn = end.lsn;
+    answers.timeline = end.timeline;
+    if (!files.novote && !answers.frozen_nonce.empty()) answers.wal_exhausted = false;
+  } else if (!tail->incomplete_record && !answers.has_archive) {  // a restored file changes neither position
+    learned.clean_tail = at;
+  }
+}
+
 // Of a paused replay: whether it waits for greater settings. pg_control has the primary's since the record was read that raised them.
 Task<bool> Observer::Impl::outgrown(BootTime deadline) {
   if (data_dir.control() == nullptr || !db) co_return false;
@@ -362,6 +387,7 @@ Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
   if (raw->answers.in_recovery) {
     if (loaded && loaded->freeze_nonce != nonce) calls = {};
     co_await conclude_standby(*raw, loaded, calls, deadline);
+    co_await check_wal_tail(*raw, deadline);
     trim_probe_file(layout);
   } else {
     // A postmaster that was a standby before keeps none of a standby's facts.
@@ -411,12 +437,13 @@ Task<LocalPg> Observer::observe(BootTime deadline) {
     it.incarnation = out.incarnation;
   }
   if (out.process == PgProcess::stopped) it.db.reset();
+  const bool was_measured = it.server.wal_end().has_value();
   co_await it.data_dir.read(out, deadline);
   co_await it.read_log(out, deadline);
   // The mark of a copy says nothing of a PANIC, which wants one of its own (H4).
   if (out.exit_after_panic && out.fresh_copy) out.novote = out.fresh_copy = false;
   if (out.process == PgProcess::stopped) {
-    out.wal_end = it.server.wal_end();
+    if (was_measured) out.wal_end = it.server.wal_end();  // a measurement can set novote, which must be seen with it
   } else if (out.process == PgProcess::stopping) {
     out.wal_end = it.server.wal_end();  // of a primary that has written its shutdown record
   } else if (out.process == PgProcess::running) {

@@ -260,6 +260,7 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
   db_.reset();
   probe_session_.reset();
   promotion_.reset();
+  incomplete_record_ = false;
   wal_end_.reset();
   confirmed_generation_.clear();
   int64_t log_start = size_of(settings_.log_file);

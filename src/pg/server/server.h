@@ -134,6 +134,7 @@ class Server {
   const std::string& confirmed_generation() const { return confirmed_generation_; }
   const std::string& signalled_generation() const { return signalled_generation_; }  // of the last reload, confirmed or not
   std::optional<model::Position> wal_end() const { return wal_end_; }
+  [[nodiscard]] bool has_incomplete_record() const { return wal_end_ && incomplete_record_; }  // after wal_end()
   // What a guardian would do, had the last one not died: kills what is left of a postmaster that is gone, and puts
   // standby.signal back. True when nothing was left. Does nothing while a postmaster or guardian lives.
   Task<bool> bury_orphans();
@@ -215,6 +216,7 @@ class Server {
   std::vector<std::string> known_databases_;
   std::shared_ptr<net::PgConnection> probe_session_;
   std::optional<model::Position> wal_end_;
+  bool incomplete_record_ = false;
   std::optional<ReplayProgress> promotion_;
   std::string confirmed_generation_;
   std::string signalled_generation_;

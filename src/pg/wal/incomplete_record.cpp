@@ -1,8 +1,6 @@
 #include "pg/wal/incomplete_record.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include "net/log.h"
 #include "os/durable.h"
@@ -30,31 +28,23 @@ struct EndSegment {
   }
 };
 
-bool last_page_is_written(const EndSegment& segment) {
-  constexpr uint64_t kPageBytes = 8192, kAddressOffset = 8;  // of xlp_pageaddr
-  const uint64_t page = segment.size - kPageBytes;
-  const os::Fd file(::open(segment.path(segment.end.timeline).c_str(), O_RDONLY | O_CLOEXEC));
-  uint64_t address = 0;
-  return file && ::pread(file.get(), &address, sizeof address, static_cast<off_t>(page + kAddressOffset)) > 0 &&
-         address == segment.end.lsn.bytes / segment.size * segment.size + page;
-}
-
 // The upstream server's timeline that begins at `end`, if there is one.
-Task<std::optional<ChildTimeline>> fetch_child_timeline(Server& server, HostPort upstream, model::Position end) {
+Task<Result<std::optional<ChildTimeline>>> fetch_child_timeline(Server& server, HostPort upstream,
+                                                                model::Position end) {
   const BootTime deadline = server.loop().after(3s);
   net::PgTarget target =
       target_for(upstream, server.settings().replication, "postgres", "pgdba_history_" + server.settings().name);
   target.replication = true;
   net::PgConnection db(server.loop());
   const auto open = co_await db.connect(std::move(target), deadline);
-  if (!open) co_return std::nullopt;
+  if (!open) co_return tl::unexpected(open.error());
   const auto system = co_await db.query("IDENTIFY_SYSTEM", {}, deadline);
-  if (!system) co_return std::nullopt;
+  if (!system) co_return tl::unexpected(system.error());
   ChildTimeline child;
   child.timeline = static_cast<uint32_t>(system->integer(0, "timeline").value_or(0));
   while (child.timeline > end.timeline) {
     const auto file = co_await db.query(fmt::format("TIMELINE_HISTORY {}", child.timeline), {}, deadline);
-    if (!file) break;
+    if (!file) co_return tl::unexpected(file.error());
     child.history = file->text(0, "content").value_or("");
     const auto ends = parse_history(child.history);
     if (ends.empty()) break;
@@ -85,19 +75,20 @@ Result<void> create_child_segment(const EndSegment& segment, const ChildTimeline
 Task<Result<void>> hide_incomplete_record(Server& server, model::PgConfig config) {
   const auto end = server.wal_end();
   const auto upstream = parse_conn_url(config.upstream_conn_url);
-  if (config.upstream != model::PgConfig::Upstream::member || !end || !upstream) co_return Result<void>();
+  if (config.upstream != model::PgConfig::Upstream::member || !server.has_incomplete_record() || !upstream)
+    co_return Result<void>();
   net::Loop& loop = server.loop();
   const Layout& layout = server.settings().layout;
   const auto control =
       co_await read_control(loop, server.install(), layout.data_dir, loop.after(server.settings().start_timeout));
-  if (!control) co_return Result<void>();  // the start reports this
+  if (!control) co_return tl::unexpected(control.error());
   const EndSegment segment{layout, *end, control->segment_size};
-  const std::function<bool()> inspect = [segment] { return last_page_is_written(segment); };
-  const bool affected = co_await loop.offload(inspect);
-  if (!affected) co_return Result<void>();
-  const auto child = co_await fetch_child_timeline(server, *upstream, *end);
-  if (!child) co_return Result<void>();
-  const std::function<Result<void>()> create = [segment, child] { return create_child_segment(segment, *child); };
+  auto child = co_await fetch_child_timeline(server, *upstream, *end);
+  if (!child)
+    co_return tl::unexpected(
+        std::move(child.error()).context("while requesting the history of " + config.upstream_member));
+  if (!*child) co_return Result<void>();
+  const std::function<Result<void>()> create = [segment, child] { return create_child_segment(segment, **child); };
   co_return co_await server.on_files(create);
 }
 

@@ -12,7 +12,8 @@
 
 namespace pgdba::pg {
 
-// Before a start with `config`. Does nothing unless the end of WAL was measured and the upstream server responds.
+// Before a start with `config`. Does nothing unless the measurement of WAL found such a record. Fails if the upstream
+// server does not respond, because the standby must not start unprepared (R7).
 Task<Result<void>> hide_incomplete_record(Server& server, model::PgConfig config);
 
 }  // namespace pgdba::pg

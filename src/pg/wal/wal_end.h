@@ -11,6 +11,7 @@
 #include "base/lsn.h"
 #include "pg/datadir/control.h"
 #include "pg/wal/history.h"
+#include "pg/wal/wal_tail.h"
 
 namespace pgdba::pg {
 
@@ -18,6 +19,7 @@ struct WalEnd {
   uint32_t timeline = 0;
   Lsn lsn;               // as pg_current_wal_insert_lsn() of a server that ended there, before the next page's header
   uint64_t records = 0;  // seen from the redo point on
+  WalTail tail{};
 };
 
 // Follows the history of the minimum recovery point, whatever WAL of abandoned timelines remains. Beyond it, follows a

@@ -77,6 +77,13 @@ def wait_for_writes(cluster):
     wait_until("a commit succeeds", 30, lambda: cluster.primary().sql("update t set n = 2 returning n")[0] == "2")
 
 
+def assert_no_gap_was_requested(node):
+    start, timeline = re.findall(r"started streaming WAL from primary at 0/(\S+) on timeline ([2-9])", server_log(node))[0]
+    history = pathlib.Path(node.data, "pg_wal", f"{int(timeline):08X}.history").read_text()
+    assert int(start, 16) <= int(re.findall(r"\t0/(\S+)", history)[-1], 16)
+    assert "is ahead of the WAL flush position" not in server_log(node)
+
+
 def test_a_single_member_returns_after_restarts_with_little_space(with_small_disks):
     cluster = with_small_disks(1)
     primary = cluster.primary()
@@ -108,31 +115,71 @@ def test_a_former_primary_streams_the_new_timeline_without_a_gap(with_small_disk
         write_until_panic(primary, 3 * MB)
         wait_until("another member is the primary", 30, lambda: cluster.primary() is not primary)
         wait_for_writes(cluster)
-        segment = cluster.primary().sql("select l - (pg_walfile_name_offset(l)).file_offset from pg_switch_wal() l")[0]
+        cluster.primary().sql("select pg_switch_wal()")
         wait_for_writes(cluster)
     cluster.wait_healthy()
-    assert re.findall(r"started streaming WAL from primary at (\S+) on timeline 2", server_log(primary))[0] == segment
+    assert_no_gap_was_requested(primary)
 
 
-@pytest.mark.parametrize("version", [15, 18])
-def test_a_running_standby_with_an_incomplete_record_is_restarted(with_small_disks, version):
-    cluster = with_small_disks(3, "--pg-bin-dir", programs(version))
+def test_a_standby_does_not_start_unprepared_while_the_leader_is_unreachable(with_small_disks):
+    cluster = with_small_disks(3)
     primary = cluster.primary()
     with filled(primary, leaving=6 * MB):
         write_until_panic(primary, 3 * MB)
         wait_until("another member is the primary", 30, lambda: cluster.primary() is not primary)
         wait_for_writes(cluster)
-        # While the leader accepts no connection, the agent cannot prepare the start.
         postmaster = cluster.primary().postmaster()
         wait_until("a start has failed", 30, lambda: "No space left" in primary.rest("/patroni")[1])
         postmaster.send(signal.SIGSTOP)
         try:
-            wait_until("the former primary runs as a standby", 30, primary.postmaster)
+            wait_until("the start is refused", 15, lambda: "while requesting the history" in primary.rest("/patroni")[1])
         finally:
             postmaster.send(signal.SIGCONT)
     cluster.wait_healthy()
-    assert "local WAL ends within a record" in agent_log(primary)
+    assert_no_gap_was_requested(primary)
+
+
+@pytest.mark.parametrize("version", [15, 18])
+def test_a_standby_that_started_before_the_promotion_is_restarted(with_small_disks, version):
+    cluster = with_small_disks(3, "--pg-bin-dir", programs(version))
+    primary, replicas = cluster.primary(), cluster.replicas()
+    with filled(replicas[0], leaving=6 * MB), filled(replicas[1], leaving=6 * MB), filled(primary, leaving=6 * MB):
+        write_until_panic(primary, 3 * MB)
+        wait_until("the former primary runs as a standby", 30, lambda: "ready to accept read-only" in server_log(primary).rpartition("PANIC:")[2])
+    cluster.wait_healthy()
     wait_for_writes(cluster)
+    assert_no_gap_was_requested(primary)
+    assert "local WAL ends within a record" in agent_log(primary)
+
+
+def test_a_member_with_a_gap_is_not_elected(with_small_disks, tmp_path):
+    cluster = with_small_disks(2)
+    standby, (leader,) = cluster.primary(), cluster.replicas()
+    assert standby.rest("/config", "PATCH", {"synchronous_mode_strict": True})[0] == 200
+    saved = tmp_path / "data"
+    with filled(standby, leaving=6 * MB):
+        write_until_panic(standby, 3 * MB)
+        wait_until("a start has failed", 30, lambda: "No space left" in standby.rest("/patroni")[1])
+        cluster.act("kill", standby.name)
+        subprocess.run(["cp", "-a", standby.data, saved], check=True)
+    cluster.act("start", standby.name)
+    assert cluster.wait_healthy() is leader
+    leader.sql("select pg_switch_wal()")
+    segment = leader.sql("update t set n = 42 returning pg_walfile_name(pg_current_wal_insert_lsn())")[0]
+    cluster.act("kill", standby.name)
+    cluster.act("kill", leader.name)
+    # These are the files of a standby that has acknowledged the commit without the timeline's first segment.
+    subprocess.run(["cp", "-a", segment, "00000002.history", saved / "pg_wal"], cwd=standby.data + "/pg_wal", check=True)
+    shutil.rmtree(standby.data)
+    subprocess.run(["cp", "-a", saved, standby.data], check=True)
+
+    cluster.act("start", standby.name)
+    wait_until("the gap is found", 30, lambda: "local WAL has a gap" in agent_log(standby) or standby.is_primary())
+    with pytest.raises(TimedOut):
+        wait_until("it is promoted", 15, lambda: "selected new timeline" in server_log(standby))
+    cluster.act("start", leader.name)
+    assert cluster.wait_healthy().sql("select n from t") == ["42"]
+    wait_until("the standby has the commit", 10, lambda: standby.sql("select n from t") == ["42"])
 
 
 @pytest.mark.parametrize("record_size", [200, 3 * MB])
@@ -150,7 +197,8 @@ def test_a_standby_that_streamed_an_incomplete_record_leaves_no_gap(with_small_d
     assert "past the fork" not in agent_log(standby)
 
 
-def test_a_replica_without_space_is_not_chosen(with_small_disks):
+@pytest.mark.parametrize("event", ["crash", "stop"])
+def test_a_replica_without_space_is_not_chosen(with_small_disks, event):
     cluster = with_small_disks(3)
     primary = cluster.primary()
     full, other = cluster.replicas()
@@ -159,6 +207,9 @@ def test_a_replica_without_space_is_not_chosen(with_small_disks):
         wait_until("the member reports its disk", 30, lambda: "disk is full" in full.rest("/patroni")[1])
         refusal = cluster.run(*switchover, "--candidate", full.name, code=None)
         assert refusal.code != 0 and "disk is full" in refusal.err and cluster.primary() is primary, refusal
-        primary.postmaster().kill()
+        if event == "crash":
+            primary.postmaster().kill()
+        else:
+            primary.agent().send(signal.SIGTERM)
         wait_until("the other replica is the primary", 10, other.is_primary)
     cluster.wait_healthy()

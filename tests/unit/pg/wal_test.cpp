@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <filesystem>
 
 #include "base/postgres_versions.h"
 #include "base/text.h"
@@ -220,6 +221,28 @@ TEST_F(Wal, RecoveryReachesTheReportedEndIfANewTimelineWasOnlyPartlyReceived) {
   start();
   psql("select pg_promote()");
   EXPECT_EQ(psql("select count(*) from t"), "2000");
+}
+
+TEST_F(Wal, FindsAnIncompleteRecordAndTheGapAfterIt) {
+  psql("select pg_switch_wal()");
+  psql("create table t()");
+  psql("select pg_logical_emit_message(true, 'test', repeat('x', 2500000))");
+  stop("immediate");
+  EXPECT_FALSE(end().tail.incomplete_record);
+  const uint64_t size = control().segment_size, last = end().lsn.bytes / size;
+  const auto path = [&](uint32_t timeline, uint64_t segment) { return data_ + "/pg_wal/" + wal_file_name(timeline, segment, size); };
+  std::filesystem::rename(path(1, last), path(2, last));
+  const WalEnd fork = end();
+  EXPECT_TRUE(fork.tail.incomplete_record);
+  EXPECT_FALSE(fork.tail.gap);
+
+  std::ofstream(data_ + "/pg_wal/00000002.history") << "1\t" << format_lsn(fork.lsn) << "\tpromoted\n";
+  EXPECT_TRUE(end().tail.gap);
+  std::ofstream(path(2, fork.lsn.bytes / size)) << std::string(size, '\0');
+  EXPECT_FALSE(end().tail.incomplete_record);
+  EXPECT_TRUE(end().tail.gap);
+  std::ofstream(path(2, last)) << slurp(path(1, last - 1));  // as if it had been recycled
+  EXPECT_FALSE(end().tail.gap);
 }
 
 TEST_F(Wal, ParametersThatPostgresRefusesAreLeftOut) {

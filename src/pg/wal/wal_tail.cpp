@@ -1,0 +1,82 @@
+#include "pg/wal/wal_tail.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <cerrno>
+
+#include "os/files.h"
+#include "pg/wal/wal_reader.h"
+
+namespace pgdba::pg {
+
+namespace {
+
+class SegmentFiles {
+ public:
+  SegmentFiles(const Layout& layout, uint64_t size) : layout_(layout), size_(size) {}
+
+  [[nodiscard]] std::string path(uint32_t timeline, uint64_t position) const {
+    return layout_.in_data("pg_wal/" + wal_file_name(timeline, position / size_, size_));
+  }
+
+  // Whether the WAL from `start` on fills its segment and continues in the next one.
+  bool crosses_segment(uint32_t timeline, uint64_t start) {
+    const uint64_t next = next_segment(start);
+    if (!has_page(timeline, next - kPageBytes)) return false;
+    return start <= next - kPageBytes || start + read<uint32_t>(timeline, start) > next;  // xl_tot_len
+  }
+
+  // Whether the child has the segment that would continue the parent's last record, but not the WAL before it.
+  bool has_gap(uint32_t parent, uint32_t child, uint64_t fork, uint64_t end) {
+    if (!crosses_segment(parent, fork)) return false;
+    uint64_t requested = next_segment(fork);
+    while (has_page(parent, requested + size_ - kPageBytes)) requested += size_;
+    return end < requested && has_page(child, requested) && !has_page(child, requested - kPageBytes);
+  }
+
+  [[nodiscard]] const Result<void>& status() const { return status_; }
+
+ private:
+  static constexpr uint64_t kPageBytes = 8192;
+  static constexpr uint64_t kAddressOffset = 8;  // of xlp_pageaddr
+
+  [[nodiscard]] uint64_t next_segment(uint64_t position) const { return (position / size_ + 1) * size_; }
+
+  bool has_page(uint32_t timeline, uint64_t page) { return read<uint64_t>(timeline, page + kAddressOffset) == page; }
+
+  // A missing file reads as zeros.
+  template <class T>
+  T read(uint32_t timeline, uint64_t position) {
+    const std::string name = path(timeline, position);
+    const os::Fd file(::open(name.c_str(), O_RDONLY | O_CLOEXEC));
+    T value = 0;
+    if (file ? ::pread(file.get(), &value, sizeof value, static_cast<off_t>(position % size_)) < 0 : errno != ENOENT)
+      status_ = os::fail_errno(Errc::unavailable, "could not read " + name);
+    return value;
+  }
+
+  const Layout& layout_;
+  uint64_t size_;
+  Result<void> status_;
+};
+
+}  // namespace
+
+Result<WalTail> read_wal_tail(const Layout& layout, uint64_t segment_size, const std::vector<History>& histories,
+                              model::Position end) {
+  SegmentFiles files(layout, segment_size);
+  WalTail tail;
+  uint32_t visible = end.timeline;  // recovery reads the file of the newest timeline that has one
+  for (const History& history : histories) {
+    if (history.ends.empty()) continue;
+    const auto [parent, fork] = *history.ends.rbegin();
+    if (fork == end.lsn && os::target_exists(files.path(history.timeline, fork.bytes))) visible = history.timeline;
+    if (fork == end.lsn || history.timeline == end.timeline)
+      tail.gap = tail.gap || files.has_gap(parent, history.timeline, fork.bytes, end.lsn.bytes);
+  }
+  tail.incomplete_record = visible == end.timeline && files.crosses_segment(end.timeline, end.lsn.bytes);
+  return files.status().map([&] { return tail; });
+}
+
+}  // namespace pgdba::pg
