@@ -159,7 +159,7 @@ def test_a_member_with_a_gap_is_not_elected(with_small_disks, tmp_path):
     saved = tmp_path / "data"
     with filled(standby, leaving=6 * MB):
         write_until_panic(standby, 3 * MB)
-        wait_until("a start has failed", 30, lambda: "No space left" in standby.rest("/patroni")[1])
+        wait_until("the repair has begun", 30, pathlib.Path(standby.data, "pg_wal", "00000002.history").exists)
         cluster.act("kill", standby.name)
         subprocess.run(["cp", "-a", standby.data, saved], check=True)
     cluster.act("start", standby.name)
@@ -178,8 +178,8 @@ def test_a_member_with_a_gap_is_not_elected(with_small_disks, tmp_path):
     with pytest.raises(TimedOut):
         wait_until("it is promoted", 15, lambda: "selected new timeline" in server_log(standby))
     cluster.act("start", leader.name)
-    assert cluster.wait_healthy().sql("select n from t") == ["42"]
-    wait_until("the standby has the commit", 10, lambda: standby.sql("select n from t") == ["42"])
+    assert cluster.wait_healthy().sql("select n from t") == ("42",)
+    wait_until("the standby has the commit", 10, lambda: standby.sql("select n from t") == ("42",))
 
 
 @pytest.mark.parametrize("record_size", [200, 3 * MB])
