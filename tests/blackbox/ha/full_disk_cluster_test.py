@@ -81,7 +81,7 @@ def assert_no_gap_was_requested(node):
     start, timeline = re.findall(r"started streaming WAL from primary at 0/(\S+) on timeline ([2-9])", server_log(node))[0]
     history = pathlib.Path(node.data, "pg_wal", f"{int(timeline):08X}.history").read_text()
     assert int(start, 16) <= int(re.findall(r"\t0/(\S+)", history)[-1], 16)
-    assert "is ahead of the WAL flush position" not in server_log(node)
+    assert "is ahead of the" not in server_log(node)
 
 
 def test_a_single_member_returns_after_restarts_with_little_space(with_small_disks):
@@ -174,7 +174,7 @@ def test_a_member_with_a_gap_is_not_elected(with_small_disks, tmp_path):
     subprocess.run(["cp", "-a", saved, standby.data], check=True)
 
     cluster.act("start", standby.name)
-    wait_until("the gap is found", 30, lambda: "local WAL has a gap" in agent_log(standby) or standby.is_primary())
+    wait_until("the gap is found", 30, lambda: "local WAL has a gap" in agent_log(standby) or "selected new timeline" in server_log(standby))
     with pytest.raises(TimedOut):
         wait_until("it is promoted", 15, lambda: "selected new timeline" in server_log(standby))
     cluster.act("start", leader.name)
