@@ -147,6 +147,8 @@ void join_election(Parts& parts, Step& step) {
   const std::string& last = step.sync().leader;
   step.say(step.sync().standbys.empty() ? fmt::format("no leader: only {} can become the leader", last)
                                         : "no leader: waiting for the voters");
+  if (step.pg().novote && !step.pg().fresh_copy)
+    step.say_more("; this member does not vote, because its WAL may be incomplete");
   if (may_return) step.say("the leader key disappeared before its lease expired: waiting for {} to reacquire it", last);
   if (const Grantor& grantor = parts.leader_watch.grantor();
       grantor.timeout() > Duration{} && step.now < grantor.granted_until()) {

@@ -18,7 +18,8 @@ class LeaderLock;
 class LocalServer;
 
 inline constexpr const char* kDoubtfulWal =
-    "no leader: local WAL may be incomplete after a PANIC; another member must take over, or the operator must decide";
+    "no leader: local WAL may be incomplete after a PANIC or a gap; another member must take over, or the operator "
+    "must decide";
 
 class FormerLeader {
  public:

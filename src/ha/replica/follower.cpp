@@ -148,6 +148,10 @@ bool Follower::stop_before_gap(Step& step) {
       leader != nullptr && std::ranges::any_of(leader->ends, [&](const auto& end) { return end.second == replayed; });
   if (!in_history && (record == nullptr || record->begins != replayed)) return false;
   step.say("local WAL ends within a record that the new timeline has replaced");
+  if (leader == nullptr && step.pg().on_disk.upstream != PgConfig::Upstream::member) {
+    history_.request(step);  // a restart before the promotion would repair nothing
+    return true;
+  }
   if (step.waits_until(next_gap_stop_)) return true;
   next_gap_stop_ = step.now + waits::kNextWal;
   stop_fast(step, step.state());

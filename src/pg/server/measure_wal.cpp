@@ -1,7 +1,9 @@
 // Determines the end of WAL of a Server that no longer writes.
 #include <atomic>
+#include <ranges>
 
 #include "net/log.h"
+#include "os/durable.h"
 #include "pg/actions.h"
 #include "pg/datadir/control.h"
 #include "pg/datadir/marks.h"
@@ -9,6 +11,19 @@
 #include "pg/wal/wal_end.h"
 
 namespace pgdba::pg {
+
+// R7. The member may have acknowledged commits that its position does not include. Once the gap is filled, recovery
+// would replay the files beyond it even if a failover has abandoned them. It never reads a .partial file.
+static Result<void> mark_gap(const Layout& layout, const std::vector<std::string>& beyond_gap) {
+  if (auto marked = has_novote(layout) ? Result<void>() : mark_novote(layout); !marked) return marked;
+  log::warning("postgres",
+               "local WAL has a gap before {}, so this member does not vote until it has caught up with a leader",
+               beyond_gap.front());
+  for (const std::string& file : beyond_gap | std::views::reverse) {  // an interruption leaves the gap detectable
+    if (auto renamed = os::rename_durably(file, file + ".partial"); !renamed) return renamed;
+  }
+  return {};
+}
 
 Task<Result<WalEnd>> Server::last_record(ControlData control, BootTime deadline) {
   // Shared with the helper thread, which may outlive this task.
@@ -39,12 +54,9 @@ Task<Result<void>> Server::measure_wal(BootTime deadline) {
       found = WalEnd{control->min_recovery_timeline, control->min_recovery, 0};
   }
   if (!found) co_return tl::unexpected(found.error());
-  if (found->tail.gap) {  // it may have acknowledged commits that its position does not include (R7)
-    const std::function<Result<void>()> mark = [layout = settings_.layout] {
-      if (has_novote(layout)) return Result<void>();
-      log::warning("postgres",
-                   "local WAL has a gap, so this member does not vote until it has caught up with a leader");
-      return mark_novote(layout);
+  if (!found->tail.beyond_gap.empty()) {
+    const std::function<Result<void>()> mark = [layout = settings_.layout, files = found->tail.beyond_gap] {
+      return mark_gap(layout, files);
     };
     const auto marked = co_await net::with_deadline(loop_, on_files(mark), deadline);
     if (!marked) co_return marked;

@@ -296,13 +296,15 @@ Task<void> Observer::Impl::check_wal_tail(RawAnswers& raw, BootTime deadline) {
     co_return;
   }
   answers.incomplete_record = tail->incomplete_record;
-  if (tail->gap) {
-    answers.flush_lsn = answers.written_lsn = end.lsn;
-    answers.timeline = end.timeline;
-    if (!files.novote && !answers.frozen_nonce.empty()) answers.wal_exhausted = false;
-  } else if (!tail->incomplete_record && !answers.has_archive) {  // a restored file changes neither position
-    learned.clean_tail = at;
+  if (tail->beyond_gap.empty()) {
+    if (!tail->incomplete_record && !answers.has_archive) learned.clean_tail = at;  // a restored file changes neither position
+    co_return;
   }
+  const bool frozen = !answers.frozen_nonce.empty();
+  if (!frozen && !(at_fork && tail->incomplete_record)) co_return;  // replay may only be behind
+  answers.flush_lsn = answers.written_lsn = end.lsn;
+  answers.timeline = end.timeline;
+  if (frozen && !files.novote) answers.wal_exhausted = false;
 }
 
 // Of a paused replay: whether it waits for greater settings. pg_control has the primary's since the record was read that raised them.

@@ -27,18 +27,23 @@ class SegmentFiles {
     return start <= next - kPageBytes || start + read<uint32_t>(timeline, start) > next;  // xl_tot_len
   }
 
-  // Whether the child has the segment that would continue the parent's last record, but not the WAL before it.
-  bool has_gap(uint32_t parent, uint32_t child, uint64_t fork, uint64_t end) {
-    if (!crosses_segment(parent, fork)) return false;
-    uint64_t requested = next_segment(fork);
-    while (has_page(parent, requested + size_ - kPageBytes)) requested += size_;
-    return end < requested && has_page(child, requested) && !has_page(child, requested - kPageBytes);
+  // Adds the child's files that follow its first incomplete segment. The gap is no longer than the parent's last
+  // record.
+  void list_beyond_gap(uint32_t parent, uint32_t child, uint64_t fork, uint64_t end, std::vector<std::string>& out) {
+    if (!crosses_segment(parent, fork)) return;
+    const uint64_t limit = next_segment(fork + kLongestRecordBytes);
+    uint64_t requested = next_segment(end);
+    while (requested <= limit && has_page(child, requested - kPageBytes)) requested += size_;
+    while (requested <= limit && !has_page(child, requested)) requested += size_;
+    if (requested > limit) return;
+    for (; has_page(child, requested); requested += size_) out.push_back(path(child, requested));
   }
 
   [[nodiscard]] const Result<void>& status() const { return status_; }
 
  private:
   static constexpr uint64_t kPageBytes = 8192;
+  static constexpr uint64_t kLongestRecordBytes = 1 << 30;
   static constexpr uint64_t kAddressOffset = 8;  // of xlp_pageaddr
 
   [[nodiscard]] uint64_t next_segment(uint64_t position) const { return (position / size_ + 1) * size_; }
@@ -73,7 +78,7 @@ Result<WalTail> read_wal_tail(const Layout& layout, uint64_t segment_size, const
     const auto [parent, fork] = *history.ends.rbegin();
     if (fork == end.lsn && os::target_exists(files.path(history.timeline, fork.bytes))) visible = history.timeline;
     if (fork == end.lsn || history.timeline == end.timeline)
-      tail.gap = tail.gap || files.has_gap(parent, history.timeline, fork.bytes, end.lsn.bytes);
+      files.list_beyond_gap(parent, history.timeline, fork.bytes, end.lsn.bytes, tail.beyond_gap);
   }
   tail.incomplete_record = visible == end.timeline && files.crosses_segment(end.timeline, end.lsn.bytes);
   return files.status().map([&] { return tail; });

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <cstdint>
+#include <string>
 #include <vector>
 
 #include "base/error.h"
@@ -15,11 +16,12 @@
 namespace pgdba::pg {
 
 struct WalTail {
-  bool incomplete_record = false;  // it continues in another segment, and no file of a later timeline hides it
-  bool gap = false;                // a timeline was received without its beginning
+  bool incomplete_record = false;       // it continues in another segment, and no file of a later timeline hides it
+  std::vector<std::string> beyond_gap;  // the files of a timeline that was received without its beginning, in order
 };
 
-// `end` is the end of the last valid or replayed record. Blocking; reads a few page headers.
+// `end` is the end of the last valid or replayed record. If valid WAL follows it, a segment switch there looks like a
+// gap. Blocking; reads only page headers.
 Result<WalTail> read_wal_tail(const Layout& layout, uint64_t segment_size, const std::vector<History>& histories,
                               model::Position end);
 

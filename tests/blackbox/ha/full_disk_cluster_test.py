@@ -149,7 +149,7 @@ def test_a_standby_that_started_before_the_promotion_is_restarted(with_small_dis
     cluster.wait_healthy()
     wait_for_writes(cluster)
     assert_no_gap_was_requested(primary)
-    assert "local WAL ends within a record" in agent_log(primary)
+    assert server_log(primary).rpartition("PANIC:")[2].count("received fast shutdown request") == 1
 
 
 def test_a_member_with_a_gap_is_not_elected(with_small_disks, tmp_path):
@@ -177,6 +177,8 @@ def test_a_member_with_a_gap_is_not_elected(with_small_disks, tmp_path):
     wait_until("the gap is found", 30, lambda: "local WAL has a gap" in agent_log(standby) or "selected new timeline" in server_log(standby))
     with pytest.raises(TimedOut):
         wait_until("it is promoted", 15, lambda: "selected new timeline" in server_log(standby))
+    assert "this member does not vote" in standby.rest("/patroni")[1]
+    assert not pathlib.Path(standby.data, "pg_wal", segment).exists(), "it would be replayed even if a failover abandoned it"
     cluster.act("start", leader.name)
     assert cluster.wait_healthy().sql("select n from t") == ("42",)
     wait_until("the standby has the commit", 10, lambda: standby.sql("select n from t") == ("42",))

@@ -234,15 +234,18 @@ TEST_F(Wal, FindsAnIncompleteRecordAndTheGapAfterIt) {
   std::filesystem::rename(path(1, last), path(2, last));
   const WalEnd fork = end();
   EXPECT_TRUE(fork.tail.incomplete_record);
-  EXPECT_FALSE(fork.tail.gap);
+  EXPECT_TRUE(fork.tail.beyond_gap.empty());
 
   std::ofstream(data_ + "/pg_wal/00000002.history") << "1\t" << format_lsn(fork.lsn) << "\tpromoted\n";
-  EXPECT_TRUE(end().tail.gap);
+  EXPECT_EQ(end().tail.beyond_gap, std::vector{path(2, last)});
   std::ofstream(path(2, fork.lsn.bytes / size)) << std::string(size, '\0');
   EXPECT_FALSE(end().tail.incomplete_record);
-  EXPECT_TRUE(end().tail.gap);
-  std::ofstream(path(2, last)) << slurp(path(1, last - 1));  // as if it had been recycled
-  EXPECT_FALSE(end().tail.gap);
+  EXPECT_EQ(end().tail.beyond_gap, std::vector{path(2, last)});
+  const std::string earlier = slurp(path(1, last - 1));
+  std::filesystem::remove(path(1, last - 1));  // as recovery does when it changes the timeline
+  EXPECT_EQ(end().tail.beyond_gap, std::vector{path(2, last)});
+  std::ofstream(path(2, last)) << earlier;  // as if it had been recycled
+  EXPECT_TRUE(end().tail.beyond_gap.empty());
 }
 
 TEST_F(Wal, ParametersThatPostgresRefusesAreLeftOut) {
