@@ -23,7 +23,7 @@ class SegmentFiles {
   // Whether the WAL from `start` on fills its segment and continues in the next one.
   bool crosses_segment(uint32_t timeline, uint64_t start) {
     const uint64_t next = next_segment(start);
-    if (!has_page(timeline, next - kPageBytes)) return false;
+    if (!has_page(timeline, next - kPageBytes, start)) return false;
     return start <= next - kPageBytes || start + read<uint32_t>(timeline, start) > next;  // xl_tot_len
   }
 
@@ -33,10 +33,10 @@ class SegmentFiles {
     if (!crosses_segment(parent, fork)) return;
     const uint64_t limit = next_segment(fork + kLongestRecordBytes);
     uint64_t requested = next_segment(end);
-    while (requested <= limit && has_page(child, requested - kPageBytes)) requested += size_;
-    while (requested <= limit && !has_page(child, requested)) requested += size_;
+    while (requested <= limit && has_page(child, requested - kPageBytes, end)) requested += size_;
+    while (requested <= limit && !has_page(child, requested, end)) requested += size_;
     if (requested > limit) return;
-    for (; has_page(child, requested); requested += size_) out.push_back(path(child, requested));
+    for (; has_page(child, requested, end); requested += size_) out.push_back(path(child, requested));
   }
 
   [[nodiscard]] const Result<void>& status() const { return status_; }
@@ -44,11 +44,17 @@ class SegmentFiles {
  private:
   static constexpr uint64_t kPageBytes = 8192;
   static constexpr uint64_t kLongestRecordBytes = 1 << 30;
-  static constexpr uint64_t kAddressOffset = 8;  // of xlp_pageaddr
+  static constexpr uint64_t kTimelineOffset = 4;  // of xlp_tli
+  static constexpr uint64_t kAddressOffset = 8;   // of xlp_pageaddr
 
   [[nodiscard]] uint64_t next_segment(uint64_t position) const { return (position / size_ + 1) * size_; }
 
-  bool has_page(uint32_t timeline, uint64_t page) { return read<uint64_t>(timeline, page + kAddressOffset) == page; }
+  // A parent's abandoned segment can be recycled under the same number, so a page after `end` must also have the
+  // timeline's ID. The page that contains `end` may have been begun by the parent.
+  bool has_page(uint32_t timeline, uint64_t page, uint64_t end) {
+    return read<uint64_t>(timeline, page + kAddressOffset) == page &&
+           (page < end || read<uint32_t>(timeline, page + kTimelineOffset) == timeline);
+  }
 
   // A missing file reads as zeros.
   template <class T>

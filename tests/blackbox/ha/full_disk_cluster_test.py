@@ -199,6 +199,20 @@ def test_a_standby_that_streamed_an_incomplete_record_leaves_no_gap(with_small_d
     assert "past the fork" not in agent_log(standby)
 
 
+def test_recycled_segments_of_an_incomplete_record_are_not_a_gap(with_small_disks):
+    cluster = with_small_disks(3)
+    primary, replicas = cluster.primary(), cluster.replicas()
+    with filled(replicas[0], leaving=22 * MB), filled(replicas[1], leaving=22 * MB):
+        primary.sql(f"select pg_logical_emit_message(true, 'test', repeat('x', {60 * MB})), set_config('synchronous_commit', 'local', false)", seconds=30)
+        wait_until("both replicas lack space", 30, lambda: all("No space left" in server_log(node) for node in replicas))
+        cluster.act("kill", primary.name)
+    wait_for_writes(cluster)
+    cluster.act("start", primary.name)
+    cluster.act("kill", cluster.wait_healthy().name)
+    wait_for_writes(cluster)
+    assert not any("has a gap" in agent_log(node) for node in cluster.nodes.values())
+
+
 @pytest.mark.parametrize("event", ["crash", "stop"])
 def test_a_replica_without_space_is_not_chosen(with_small_disks, event):
     cluster = with_small_disks(3)

@@ -237,6 +237,8 @@ TEST_F(Wal, FindsAnIncompleteRecordAndTheGapAfterIt) {
   EXPECT_TRUE(fork.tail.beyond_gap.empty());
 
   std::ofstream(data_ + "/pg_wal/00000002.history") << "1\t" << format_lsn(fork.lsn) << "\tpromoted\n";
+  EXPECT_TRUE(end().tail.beyond_gap.empty()) << "the file has the parent's pages, as after recycling";
+  std::fstream(path(2, last), std::ios::in | std::ios::out).seekp(4).put(2);  // xlp_tli
   EXPECT_EQ(end().tail.beyond_gap, std::vector{path(2, last)});
   std::ofstream(path(2, fork.lsn.bytes / size)) << std::string(size, '\0');
   EXPECT_FALSE(end().tail.incomplete_record);
