@@ -15,7 +15,8 @@ namespace pgdba::pg {
 // R7. The member may have acknowledged commits that its position does not include. Once the gap is filled, recovery
 // would replay the files beyond it even if a failover has abandoned them. It never reads a .partial file.
 static Result<void> mark_gap(const Layout& layout, const std::vector<std::string>& beyond_gap) {
-  if (auto marked = has_novote(layout) ? Result<void>() : mark_novote(layout); !marked) return marked;
+  // This replaces the marker of a fresh copy, which a member of the sync set clears without catching up.
+  if (auto marked = mark_novote(layout); !marked) return marked;
   log::warning("postgres",
                "local WAL has a gap before {}, so this member does not vote until it has caught up with a leader",
                beyond_gap.front());

@@ -152,7 +152,8 @@ def test_a_standby_that_started_before_the_promotion_is_restarted(with_small_dis
     assert server_log(primary).rpartition("PANIC:")[2].count("received fast shutdown request") == 1
 
 
-def test_a_member_with_a_gap_is_not_elected(with_small_disks, tmp_path):
+@pytest.mark.parametrize("fresh_copy", [False, True])
+def test_a_member_with_a_gap_is_not_elected(with_small_disks, tmp_path, fresh_copy):
     cluster = with_small_disks(2)
     standby, (leader,) = cluster.primary(), cluster.replicas()
     assert standby.rest("/config", "PATCH", {"synchronous_mode_strict": True})[0] == 200
@@ -170,6 +171,9 @@ def test_a_member_with_a_gap_is_not_elected(with_small_disks, tmp_path):
     cluster.act("kill", leader.name)
     # These are the files of a standby that has acknowledged the commit without the timeline's first segment.
     subprocess.run(["cp", "-a", segment, "00000002.history", saved / "pg_wal"], cwd=standby.data + "/pg_wal", check=True)
+    if fresh_copy:
+        (saved / "pgdba.novote").write_text("a whole copy of a leader's data, which no leader has confirmed yet\n")
+        shutil.chown(saved / "pgdba.novote", saved.owner())
     shutil.rmtree(standby.data)
     subprocess.run(["cp", "-a", saved, standby.data], check=True)
 
