@@ -17,10 +17,10 @@ pg::Login login(const conf::Login& from) {
   return to;
 }
 
-std::string first_socket_folder(const conf::AgentSettings& settings) {
-  auto folders = settings.postgresql.parameters.find("unix_socket_directories");
-  if (folders == settings.postgresql.parameters.end()) return {};
-  return std::string(trim(std::string_view(folders->second).substr(0, folders->second.find(','))));
+std::string first_socket_directory(const conf::AgentSettings& settings) {
+  auto directories = settings.postgresql.parameters.find("unix_socket_directories");
+  if (directories == settings.postgresql.parameters.end()) return {};
+  return std::string(trim(std::string_view(directories->second).substr(0, directories->second.find(','))));
 }
 
 }  // namespace
@@ -29,7 +29,7 @@ pg::Settings pg_settings(const conf::AgentSettings& from) {
   pg::Settings to;
   to.name = from.name;
   to.cluster_name = from.scope;
-  to.layout = pg::Layout::beside(from.postgresql.data_dir, first_socket_folder(from));
+  to.layout = pg::Layout::beside(from.postgresql.data_dir, first_socket_directory(from));
   to.bin_dir = from.postgresql.bin_dir;
   to.config_dir = from.postgresql.config_dir;
   // In the agent's log directory, if there is one, so that both logs are rotated and collected together.
