@@ -1,6 +1,7 @@
 """The harness itself, on a plain PostgreSQL: a journal that cannot report a loss would prove nothing."""
 import os
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -177,3 +178,13 @@ def test_free_ports_are_not_given_to_two_processes():
     script = "from harness import ports; print(*ports.free_ports(50))"
     other = subprocess.run([sys.executable, "-c", script], cwd=os.path.dirname(__file__), capture_output=True, text=True, check=True).stdout.split()
     assert len(other) == 50 and not set(map(int, other)) & set(mine)
+
+
+def test_a_session_tries_the_next_host_after_a_delayed_refusal():
+    [second] = ports.free_ports(1)
+    # A full accept queue drops the first SYN. Its retransmission finds the port closed.
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as first, socket.create_connection(first.getsockname()):
+        conninfo = f"host=127.0.0.1,127.0.0.1 port={first.getsockname()[1]},{second}"
+        threading.Timer(0.5, first.close).start()
+        with pytest.raises(Unreachable, match=f"port {second} failed"):
+            Session(conninfo, 20)

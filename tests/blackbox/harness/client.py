@@ -31,16 +31,14 @@ class Session:
         self.notices = []
         self.connection = pq.PGconn.connect_start(conninfo.encode())
         self.connection.notice_handler = lambda result: self.notices.append(_text(result))
-        while True:
-            if self.connection.status == pq.ConnStatus.BAD:
-                self._give_up(self.connection.error_message.decode(errors="replace").strip())
-            state = self.connection.connect_poll()
-            if state == pq.PollingStatus.OK:
-                break
-            if state == pq.PollingStatus.FAILED:
+        # If libpq is polled before the socket is writable, it assumes a connection and never tries the next host.
+        state = pq.PollingStatus.WRITING
+        while state != pq.PollingStatus.OK:
+            if state == pq.PollingStatus.FAILED or self.connection.status == pq.ConnStatus.BAD:
                 self._give_up(self.connection.error_message.decode(errors="replace").strip())
             if not _wait(self.connection.socket, state == pq.PollingStatus.WRITING, deadline):
                 self._give_up(f"no answer within {seconds} s")
+            state = self.connection.connect_poll()
         self.connection.nonblocking = 1
         self.port = int(self.connection.port or 0)
 
