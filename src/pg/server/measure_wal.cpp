@@ -21,6 +21,9 @@ static Result<void> mark_gap(const Layout& layout, const std::vector<std::string
                "local WAL has a gap before {}, so this member does not vote until it has caught up with a leader",
                beyond_gap.front());
   for (const std::string& file : beyond_gap | std::views::reverse) {  // an interruption leaves the gap detectable
+    // Otherwise PostgreSQL would archive it, under a name that a promotion can also use.
+    const std::string status = "pg_wal/archive_status" + file.substr(file.rfind('/')) + ".partial.done";
+    if (auto written = os::write_durably(layout.in_data(status), ""); !written) return written;
     if (auto renamed = os::rename_durably(file, file + ".partial"); !renamed) return renamed;
   }
   return {};

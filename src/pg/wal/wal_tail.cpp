@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 
 #include "os/files.h"
@@ -29,8 +30,14 @@ class SegmentFiles {
 
   // Adds the child's files that follow its first incomplete segment. The gap is no longer than the parent's last
   // record.
-  void list_beyond_gap(uint32_t parent, uint32_t child, uint64_t fork, uint64_t end, std::vector<std::string>& out) {
-    if (!crosses_segment(parent, fork)) return;
+  void list_beyond_gap(const History& history, uint64_t end, std::vector<std::string>& out) {
+    const uint32_t child = history.timeline;
+    const uint64_t fork = history.ends.rbegin()->second.bytes;
+    // An interrupted promotion leaves an empty timeline, so several ancestors can end at the fork.
+    const auto ends_within_record = [&](const auto& ancestor) {
+      return ancestor.second.bytes == fork && crosses_segment(ancestor.first, fork);
+    };
+    if (std::ranges::none_of(history.ends, ends_within_record)) return;
     const uint64_t limit = next_segment(fork + kLongestRecordBytes);
     uint64_t requested = next_segment(end);
     while (requested <= limit && has_page(child, requested - kPageBytes, end)) requested += size_;
@@ -81,10 +88,10 @@ Result<WalTail> read_wal_tail(const Layout& layout, uint64_t segment_size, const
   uint32_t visible = end.timeline;  // recovery reads the file of the newest timeline that has one
   for (const History& history : histories) {
     if (history.ends.empty()) continue;
-    const auto [parent, fork] = *history.ends.rbegin();
+    const Lsn fork = history.ends.rbegin()->second;
     if (fork == end.lsn && os::target_exists(files.path(history.timeline, fork.bytes))) visible = history.timeline;
     if (fork == end.lsn || history.timeline == end.timeline)
-      files.list_beyond_gap(parent, history.timeline, fork.bytes, end.lsn.bytes, tail.beyond_gap);
+      files.list_beyond_gap(history, end.lsn.bytes, tail.beyond_gap);
   }
   tail.incomplete_record = visible == end.timeline && files.crosses_segment(end.timeline, end.lsn.bytes);
   return files.status().map([&] { return tail; });

@@ -183,6 +183,7 @@ def test_a_member_with_a_gap_is_not_elected(with_small_disks, tmp_path, fresh_co
         wait_until("it is promoted", 15, lambda: "selected new timeline" in server_log(standby))
     assert "this member does not vote" in standby.rest("/patroni")[1]
     assert not pathlib.Path(standby.data, "pg_wal", segment).exists(), "it would be replayed even if a failover abandoned it"
+    assert pathlib.Path(standby.data, "pg_wal/archive_status", segment + ".partial.done").exists(), "it could block the archiver"
     cluster.act("start", leader.name)
     assert cluster.wait_healthy().sql("select n from t") == ("42",)
     wait_until("the standby has the commit", 10, lambda: standby.sql("select n from t") == ("42",))

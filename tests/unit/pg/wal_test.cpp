@@ -248,6 +248,19 @@ TEST_F(Wal, FindsAnIncompleteRecordAndTheGapAfterIt) {
   EXPECT_EQ(end().tail.beyond_gap, std::vector{path(2, last)});
   std::ofstream(path(2, last)) << earlier;  // as if it had been recycled
   EXPECT_TRUE(end().tail.beyond_gap.empty());
+
+  // Interrupted promotions leave empty timelines.
+  std::filesystem::remove(path(2, fork.lsn.bytes / size));
+  std::string history = slurp(data_ + "/pg_wal/00000002.history");
+  for (const uint32_t timeline : {3U, 4U}) {
+    history += fmt::format("{}\t{}\tpromoted\n", timeline - 1, format_lsn(fork.lsn));
+    std::ofstream(fmt::format("{}/pg_wal/{:08X}.history", data_, timeline)) << history;
+    const std::string file = path(timeline, last - 1);
+    std::ofstream(file) << earlier;
+    std::fstream(file, std::ios::in | std::ios::out).seekp(4).put(static_cast<char>(timeline));
+    EXPECT_EQ(end().tail.beyond_gap, std::vector{file});
+    std::filesystem::remove(file);
+  }
 }
 
 TEST_F(Wal, ParametersThatPostgresRefusesAreLeftOut) {
