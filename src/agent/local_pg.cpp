@@ -410,6 +410,9 @@ Task<Result<bool>> LocalPg::perform(ha::Body body) {
     if (!noted) co_return noted;
     if (const auto* a = std::get_if<ha::WriteFreezeRecord>(&body)) freeze_record_ = a->record;
     if (std::holds_alternative<ha::ClearFreezeRecord>(body)) freeze_record_.reset();
+    // R7: the segment of a discarded timeline may have hidden an incomplete record.
+    if (std::holds_alternative<ha::DiscardTimelines>(body) && server_.wal_end())
+      co_return as_bool(co_await server_.measure_wal(loop_.after(server_.settings().start_timeout)));
     co_return noted;
   }
   const BootTime started_by = loop_.after(server_.settings().start_timeout);

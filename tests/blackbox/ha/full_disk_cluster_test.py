@@ -121,6 +121,30 @@ def test_a_former_primary_streams_the_new_timeline_without_a_gap(with_small_disk
     assert_no_gap_was_requested(primary)
 
 
+def test_discarding_an_empty_timeline_leaves_no_gap(with_small_disks):
+    cluster = with_small_disks(3)
+    member = cluster.primary()
+    wal = pathlib.Path(member.data, "pg_wal")
+    with filled(member, leaving=6 * MB):
+        write_until_panic(member, 3 * MB)
+        wait_until("the repair has begun", 30, (wal / "00000002.history").exists)
+        cluster.act("kill", member.name)
+    # These are the files of an interrupted promotion at the same position as the leader's.
+    history = (wal / "00000002.history").rename(wal / "00000003.history")
+    number, offset = divmod(int(re.search(r"\t0/(\S+)", history.read_text())[1], 16), 16 * MB)
+    segment = wal / f"00000003{number:016X}"
+    segment.write_bytes((wal / f"00000001{number:016X}").read_bytes()[:offset].ljust(16 * MB, b"\0"))
+    shutil.chown(segment, wal.owner())
+    wait_for_writes(cluster)
+    cluster.primary().sql("select pg_switch_wal()")
+    wait_for_writes(cluster)
+
+    cluster.act("start", member.name)
+    cluster.wait_healthy()
+    assert "removing unused timeline history files" in agent_log(member)
+    assert_no_gap_was_requested(member)
+
+
 def test_a_standby_does_not_start_unprepared_while_the_leader_is_unreachable(with_small_disks):
     cluster = with_small_disks(3)
     primary = cluster.primary()
