@@ -64,6 +64,7 @@ def test_a_conflict_is_kept_on_a_member_that_is_never_synchronous(clusters):
 
 def test_a_switchover_to_a_member_with_a_locked_catalog_is_refused(clusters):
     clusters.create("a1", "a2", postgresql=UNLIMITED_CONFLICTS)
+    clusters.wait_role("replica", "a2")
     with psycopg.connect(clusters.site.conninfo("a2")) as reader:
         reader.execute("select count(*) from pg_authid")
         waiting = "select from pg_locks where not granted"
@@ -95,6 +96,8 @@ def test_a_switchover_prefers_the_replica_that_has_replayed_more(clusters):
 def create_with_preferred_replica(clusters):
     clusters.create("a1", "a3")
     clusters.site.agent("a2", scope="a", top={"tags": {"failover_priority": 5}})
+    for name in ("a2", "a3"):
+        clusters.wait_role("replica", name)
     clusters.replicates("a1", "a2", "a3")
     current = "select count(*) from pg_stat_replication where flush_lsn = pg_current_wal_flush_lsn()"
     wait_until("both replicas report no lag", 30, lambda: clusters.site.sql("a1", current) == ("2",))
