@@ -4,7 +4,7 @@ SHELL := /bin/bash
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := build
 .PHONY: help build program up package dist install uninstall test test-full test-sim test-faults test-pooler test-servers test-released test-upgrade \
-  test-docker test-sanitize lint long long-status check check-all peers compose-test compose-bench soak bench bench-limits format clean
+  test-docker test-sanitize lint long long-status long-record check check-all peers compose-test compose-bench soak bench bench-limits format clean
 
 JOBS ?= $(shell nproc)
 ARGS ?=
@@ -83,6 +83,9 @@ long: ## Everything that is too slow for CI; takes hours, and skips the parts th
 
 long-status: ## The last result, commit and time of each part of the targets long and check-all
 	@. tools/environment; "$$PGDBA_PYTHON" tools/test long-status
+
+long-record: ## Copies this machine's results of those parts to tests/long-results.jsonl, to be committed
+	@. tools/environment; "$$PGDBA_PYTHON" tools/test long-record
 
 long-%: ## One part of the target long; the target long-status lists the names
 	@$(RUN_SUITES) $@

@@ -38,6 +38,9 @@ class Clone:
         for name, text in files.items():
             self.write(name, text)
         (self.root / "tools/setup").chmod(0o755)
+        self.commit()
+
+    def commit(self):
         subprocess.run("git init -q && git add . && git -c user.name=a -c user.email=a@localhost -c commit.gpgsign=false commit -qm a", shell=True,
                        cwd=self.root, check=True)
 
@@ -92,6 +95,50 @@ def test_results_depend_on_sources_and_settings_but_not_on_prose(clone):
     clone.write("src/untracked.cpp", "")
     assert clone.status() == {"a": "passed other", "b": "passed other"}
     assert clone.run() == "ab"
+
+
+def test_recorded_results_outlast_the_machine(clone):
+    clone.write("../b", "false")
+    clone.run(code=1)
+    clone.run("long-record")
+    clone.commit()
+    shutil.rmtree(clone.base / "cache")
+    assert clone.status() == {"a": "passed current", "b": "failed current"}
+
+    clone.write("src/a.cpp", "fixed")
+    clone.write("../b", "")
+    clone.commit()
+    clone.run("long-b")
+    clone.run("long-record")
+    assert "2 of 2 parts; 1 updated" in clone.output
+    shutil.rmtree(clone.base / "cache")
+    assert clone.status() == {"a": "passed other", "b": "passed current"}
+    assert "passed: 2 of 2 parts" in clone.output and "passed with the current sources: 1 of 2 parts" in clone.output
+
+    clone.write("../b", "false")
+    assert clone.run(code=1) == "ab", "a recorded result does not skip a part"
+    clone.run("long-record")
+    shutil.rmtree(clone.base / "cache")
+    assert clone.status() == {"a": "passed current", "b": "failed current"}
+
+
+def test_shortened_modified_and_interrupted_runs_are_not_recorded(clone):
+    clone.run("long-a", PGDBA_STRESS_SECONDS="1")
+    assert clone.status()["a"] == "passed other" and "passed: 0 of 2 parts" in clone.output
+    clone.write("../b", "kill -TERM $PPID; sleep 200")
+    clone.run("long-b", code=1)
+    clone.write("src/a.cpp", "uncommitted")
+    clone.run("long-a")
+    assert clone.status() == {"a": "passed current", "b": "unfinished other"}
+    clone.run("long-record")
+    shutil.rmtree(clone.base / "cache")
+    assert clone.status() == {"a": "not run", "b": "not run"}
+
+
+def test_a_damaged_record_is_not_overwritten(clone):
+    clone.write("tests/long-results.jsonl", "<<<<<<< HEAD\n")
+    clone.run("long-record", code=1)
+    assert (clone.root / "tests/long-results.jsonl").read_text() == "<<<<<<< HEAD\n"
 
 
 def test_a_part_does_not_count_if_the_sources_change_while_it_runs(clone):

@@ -1,4 +1,7 @@
-"""The stored results of the parts of `make long` and `make check-all`. They are outside the repository, so that all clones share them."""
+"""The stored results of the parts of `make long` and `make check-all`. They are outside the repository, so that all clones share them.
+
+`make long-record` copies the last result of each part to RECORD, a tracked file, which makes it available on other machines.
+"""
 from __future__ import annotations
 
 import contextlib
@@ -11,12 +14,13 @@ import pathlib
 import re
 import subprocess
 import sys
-from typing import Iterator
+from typing import Iterable, Iterator
 
 from . import machine
 
 # Variables that say where something is stored or that only add output. Any other PGDBA_ variable can shorten or change a test.
 NEUTRAL_VARIABLES = {"PGDBA_TREES", "PGDBA_VERSIONS", "PGDBA_DEBIAN_MIRROR", "PGDBA_TEST_DIR", "PGDBA_TIMINGS", "PGDBA_PICTURES"}
+RECORD = "tests/long-results.jsonl"
 DOCUMENTATION = re.compile(r"docs/.*|.*\.md|LICENSE")
 CODE_IN_MARKDOWN = re.compile(rb"^```.*?^```|`[^`]+`", re.M | re.S)
 
@@ -30,6 +34,10 @@ class Attempt:
     seconds: float = 0.0
     detail: str = ""
 
+    @property
+    def modified(self) -> bool:
+        return self.commit.endswith("+")
+
 
 def git(*arguments: str) -> str:
     done = subprocess.run(["git", "-c", f"safe.directory={machine.ROOT}", *arguments], cwd=machine.ROOT, capture_output=True, text=True, timeout=60)
@@ -38,9 +46,14 @@ def git(*arguments: str) -> str:
     return done.stdout
 
 
+def active_variables() -> list[tuple[str, str]]:
+    return sorted(item for item in os.environ.items() if item[0].startswith("PGDBA_") and item[0] not in NEUTRAL_VARIABLES)
+
+
 def commit() -> str:
-    """A plus sign means uncommitted changes."""
-    return git("rev-parse", "--short=7", "HEAD").strip() + ("+" if git("status", "--porcelain") else "")
+    """A plus sign means uncommitted changes, or variables that change a test."""
+    modified = git("status", "--porcelain", "--", f":!{RECORD}") or active_variables()
+    return git("rev-parse", "--short=7", "HEAD").strip() + ("+" if modified else "")
 
 
 def source_hash(manual: bool = False) -> str:
@@ -48,7 +61,7 @@ def source_hash(manual: bool = False) -> str:
     digest = hashlib.sha256()
     for name in sorted(set(git("ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0"))):
         path = machine.ROOT / name
-        if not path.is_file():
+        if not path.is_file() or name == RECORD:
             continue
         if not DOCUMENTATION.fullmatch(name):
             content = path.read_bytes() + bytes([path.stat().st_mode & 0o100])
@@ -57,8 +70,7 @@ def source_hash(manual: bool = False) -> str:
         else:
             continue
         digest.update(os.fsencode(name) + b"\0" + hashlib.sha256(content).digest())
-    variables = sorted(item for item in os.environ.items() if item[0].startswith("PGDBA_") and item[0] not in NEUTRAL_VARIABLES)
-    digest.update(repr(variables).encode())
+    digest.update(repr(active_variables()).encode())
     return digest.hexdigest()[:20]
 
 
@@ -84,13 +96,18 @@ def locked(part: str) -> Iterator[bool]:
         yield acquired
 
 
-def store(part: str, attempt: Attempt) -> None:
-    path = directory(part) / f"{attempt.sources}.json"
+def write(path: pathlib.Path, objects: Iterable[dict[str, object]]) -> None:
+    """Replaces the file atomically, with one JSON object on each line."""
     temporary = path.with_suffix(f".{os.getpid()}")
     with open(temporary, "w") as file:
-        print(json.dumps(dataclasses.asdict(attempt)), file=file, flush=True)
+        file.writelines(f"{json.dumps(fields)}\n" for fields in objects)
+        file.flush()
         os.fsync(file.fileno())
     temporary.replace(path)
+
+
+def store(part: str, attempt: Attempt) -> None:
+    write(directory(part) / f"{attempt.sources}.json", [dataclasses.asdict(attempt)])
 
 
 def read(path: pathlib.Path) -> Attempt | None:
@@ -101,5 +118,24 @@ def read(path: pathlib.Path) -> Attempt | None:
         return None
 
 
-def latest(part: str, sources: str = "*") -> Attempt | None:
-    return max(filter(None, map(read, directory(part).glob(f"{sources}.json"))), key=lambda attempt: attempt.started, default=None)
+def stored(part: str) -> list[Attempt]:
+    """The attempts on this machine."""
+    return list(filter(None, map(read, directory(part).glob("*.json"))))
+
+
+def recorded() -> dict[str, Attempt]:
+    path = machine.ROOT / RECORD
+    try:
+        lines = map(json.loads, path.read_text().splitlines() if path.exists() else [])
+        return {fields.pop("part"): Attempt(**fields) for fields in lines}
+    except (ValueError, TypeError, KeyError, AttributeError) as error:
+        sys.exit(f"tools/test: could not read {RECORD}: {error}; restore it with git checkout, then run make long-record")
+
+
+def write_record(results: dict[str, Attempt]) -> None:
+    write(machine.ROOT / RECORD, ({"part": part, **dataclasses.asdict(attempt)} for part, attempt in results.items()))
+
+
+def latest(candidates: Iterable[Attempt | None], sources: str | None = None) -> Attempt | None:
+    matching = (attempt for attempt in candidates if attempt and sources in (None, attempt.sources))
+    return max(matching, key=lambda attempt: attempt.started, default=None)

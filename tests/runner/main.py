@@ -61,12 +61,12 @@ def run(session: Session, arguments: list[str]) -> None:
 
 
 def main(arguments: list[str]) -> int:
-    if arguments == ["long-status"]:
-        print(parts.status())
+    if arguments in (["long-status"], ["long-record"]):
+        print(parts.status() if arguments == ["long-status"] else parts.record())
         return 0
     unknown = [name for name in arguments if name not in SUITES and name not in GROUPS]
     if unknown or not arguments:
-        print(*(f"tools/test: there is no suite {name}" for name in unknown), "usage: tools/test NAME... | long-status",
+        print(*(f"tools/test: there is no suite {name}" for name in unknown), "usage: tools/test NAME... | long-status | long-record",
               f"suites: {' '.join(SUITES)}", f"groups: {' '.join(GROUPS)}", sep="\n", file=sys.stderr)
         return 2
     os.chdir(machine.ROOT)

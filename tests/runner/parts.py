@@ -57,7 +57,7 @@ def run(session: Session, name: str, again: bool) -> None:
 
 def run_locked(session: Session, name: str, again: bool) -> None:
     sources = sources_of(name)
-    earlier = attempts.latest(name, sources)
+    earlier = attempts.latest(attempts.stored(name), sources)  # a result from another machine does not skip a part
     if earlier and earlier.outcome == "passed" and not again:
         line = f"not run again: {name} passed with the same sources at {earlier.commit}; tools/test {name} repeats it"
         print(line)
@@ -78,23 +78,40 @@ def run_locked(session: Session, name: str, again: bool) -> None:
     if sources_of(name) != sources:
         session.fail(f"the sources changed while {name} ran, so its result does not count")
     counts = collections.Counter(result.outcome for result in session.results[first:])
-    attempts.store(name, dataclasses.replace(attempt, outcome=outcome(session.results[first:]), seconds=time.monotonic() - started,
+    attempts.store(name, dataclasses.replace(attempt, outcome=outcome(session.results[first:]), seconds=round(time.monotonic() - started, 1),
                                              detail=", ".join(f"{counts[kind]} {kind}" for kind in ("passed", "failed", "skipped") if counts[kind])))
+
+
+def record() -> str:
+    """Only a finished run of an unmodified commit replaces a recorded result."""
+    before, results = attempts.recorded(), {}
+    for name in PARTS:
+        finished = (attempt for attempt in attempts.stored(name) if attempt.outcome != "unfinished" and not attempt.modified)
+        if attempt := attempts.latest([*finished, before.get(name)]):
+            results[name] = attempt
+    attempts.write_record(results)
+    updated = sum(attempt != before.get(name) for name, attempt in results.items())
+    return f"{attempts.RECORD} has the results of {len(results)} of {len(PARTS)} parts; {updated} updated"
 
 
 def status() -> str:
     """An attempt with the current sources is shown in preference to a later one with other sources."""
     current = {manual: attempts.source_hash(manual=manual) for manual in (False, True)}
+    recorded = attempts.recorded()
     line = "{:21}{:12}{:9}{:10}{:18}{:>5}  {}".format
-    lines, passed = [line("PART", "RESULT", "SOURCES", "COMMIT", "STARTED (UTC)", "TIME", "TESTS")], []
+    lines, passed, passed_current = [line("PART", "RESULT", "SOURCES", "COMMIT", "STARTED (UTC)", "TIME", "TESTS")], [], []
     for name, suite in PARTS.items():
-        attempt = attempts.latest(name, current[suite.runs_manual]) or attempts.latest(name)
+        candidates = [*attempts.stored(name), recorded.get(name)]
+        attempt = attempts.latest(candidates, current[suite.runs_manual]) or attempts.latest(candidates)
         if attempt is None:
             lines.append(line(name, "not run", *[""] * 5))
             continue
         is_current = attempt.sources == current[suite.runs_manual]
-        passed += [name] if is_current and attempt.outcome == "passed" else []
+        if attempt.outcome == "passed" and (is_current or not attempt.modified):
+            passed.append(name)
+            passed_current += [name] if is_current else []
         lines.append(line(name, attempt.outcome, "current" if is_current else "other", attempt.commit, attempt.started[:16].replace("T", " "),
                           clock(attempt.seconds) if attempt.seconds else "", attempt.detail))
-    total = f"passed with the current sources: {len(LONG.keys() & passed)} of {len(LONG)} parts of make long, {len(passed)} of {len(PARTS)} of make check-all"
-    return "\n".join([*map(str.rstrip, lines), total])
+    totals = [f"{title}: {len(LONG.keys() & names)} of {len(LONG)} parts of make long, {len(names)} of {len(PARTS)} of make check-all"
+              for title, names in (("passed", passed), ("passed with the current sources", passed_current))]
+    return "\n".join([*map(str.rstrip, lines), *totals])
