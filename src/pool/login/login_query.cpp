@@ -4,6 +4,8 @@
 #include <charconv>
 #include <set>
 
+#include "base/text.h"
+#include "base/units.h"
 #include "wire/pg_parse.h"
 
 namespace pgdba::pool {
@@ -137,6 +139,22 @@ bool LoginQuery::has_planner_default() const {
          });
 }
 
+// Each row is a record with an array of settings, in which values are spelled as in ALTER ROLE.
+bool LoginQuery::has_short_default_timeout() const {
+  const auto is_short_timeout = [](std::string_view setting) {
+    constexpr std::string_view kName = "statement_timeout=";
+    if (!setting.starts_with(kName)) return false;
+    const auto timeout = parse_duration(setting.substr(kName.size()), 1ms);
+    return !timeout || (*timeout > 0ms && *timeout < 100ms);
+  };
+  return std::ranges::any_of(rows_, [&](const auto& row) {
+    std::string settings = decode_hex(row[default_settings]);
+    std::ranges::replace_if(
+        settings, [](char c) { return c == '{' || c == '}' || c == '"'; }, ',');
+    return std::ranges::any_of(split(settings, ','), is_short_timeout);
+  });
+}
+
 uint32_t LoginQuery::role() const {
   const std::string& digits = rows_.front()[role_oid];
   uint32_t oid = 0;
@@ -147,6 +165,7 @@ uint32_t LoginQuery::role() const {
 void LoginQuery::read_start(SessionStart& start) const {
   start.fingerprint = fingerprint();
   start.superuser = rows_.front()[role_is_superuser] == "t";
+  start.short_timeout = has_short_default_timeout();
   if (defaults_.size() == 3) {
     start.transaction_recovery = defaults_[0];
     start.restore_listen = defaults_[1];

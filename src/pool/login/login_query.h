@@ -22,6 +22,7 @@ struct SessionStart {
   std::string fingerprint;
   bool superuser = false;
   bool quotes_all = false;      // the role or database has a default for quote_all_identifiers
+  bool short_timeout = false;   // one of them has a statement_timeout below 100 ms
   std::string date_style;       // ConfiguredDateStyle::value; empty: no default hides it
   ParameterSet parameters;      // after connect_query
   std::string role = "none";    // what RESET ROLE returns to
@@ -77,6 +78,7 @@ class LoginQuery {
   [[nodiscard]] bool may_call_setting_functions() const;
   [[nodiscard]] bool has_default(std::string_view name) const;
   [[nodiscard]] bool has_planner_default() const;
+  [[nodiscard]] bool has_short_default_timeout() const;
   [[nodiscard]] uint32_t role() const;  // its OID; 0: not known
   void read_start(SessionStart& start) const;
 

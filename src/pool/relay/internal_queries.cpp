@@ -99,7 +99,8 @@ void InternalQueries::failed(Server& server, std::string_view error_body) {
     use<ConnectFailures>().login_failed(server, {.text = why, .sqlstate = "08006", .at = now()});
     return;
   }
-  const bool timed_out = fields && fields->sqlstate == "57014" && has_short_timeout(server.parameters->own);
+  const bool timed_out = fields && fields->sqlstate == "57014" &&
+                         (has_short_timeout(server.parameters->own) || (server.start && server.start->short_timeout));
   if (server.client != nullptr && (timed_out || is_caused_by_earlier_client(server, said))) {
     server.close_when_free = true;
     server.close_reason = why;

@@ -58,7 +58,11 @@ bool SessionSettings::fit_settings(Server& server, Client& client) {
   if (sql.empty()) return false;
   if (host_.logs_debug()) [[unlikely]]
     log_changes(server, client);
-  if (client.session.greeting.unproved || ParameterSpace::may_fail(*server.parameters, *client.session.parameters)) {
+  // A timeout is retried on another connection, which would have the same default.
+  const bool short_default = server.start && server.start->short_timeout;
+  if (short_default) sql.insert(0, "SET LOCAL statement_timeout=0;");
+  if (short_default || client.session.greeting.unproved ||
+      ParameterSpace::may_fail(*server.parameters, *client.session.parameters)) {
     want_input(client, false);
     use<InternalQueries>().start(server, InternalQuery::parameters, sql);
     return true;

@@ -1,7 +1,7 @@
 // Applies a client's settings to the server that it is assigned.
 //
 // Invariant: the client's requests reach the server only behind the statements that apply its settings. If PostgreSQL
-// might reject those statements, the requests wait for their result.
+// might reject or cancel those statements, the requests wait for their result.
 #pragma once
 
 #include "pool/component.h"
