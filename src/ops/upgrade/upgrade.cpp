@@ -41,6 +41,21 @@ void warn_after_failover(UpgradeSession& session) {
                   session.record.source));
 }
 
+// An agent restarts when it has installed the upgraded data, which can interrupt this request.
+Outcome<void> read_upgrade_record(UpgradeSession& session) {
+  const net::Loop& loop = session.site.action->context.loop;
+  const std::string member = session.site.any_member().name;
+  const BootTime deadline = loop.after(10s);
+  auto read = session.request(member, "state");
+  const auto interrupted = [&] { return !read && read.error().exit == Exit::unreachable && loop.now() < deadline; };
+  if (interrupted()) session.progress().phase("waiting for the agent of " + member);
+  while (interrupted()) {
+    std::this_thread::sleep_for(100ms);
+    read = session.request(member, "state");
+  }
+  return read;
+}
+
 // The source aborts the upgrade when these requests stop.
 Outcome<void> await_upgrade_decision(UpgradeSession& session) {
   const net::Loop& loop = session.site.action->context.loop;
@@ -176,7 +191,7 @@ Outcome<UpgradeSummary> upgrade(Context& context, const UpgradeOptions& options)
   if (!alone && !options.finish) return tl::unexpected(alone.error());
   site->service = {wire::kUpgradePath, "upgrade"};
   UpgradeSession session{options, std::move(*site)};
-  auto done = session.request(session.site.any_member().name, "state");
+  auto done = read_upgrade_record(session);
   if (done && options.finish) done = finish_upgrade(session);
   if (done && options.rollback) done = roll_back_upgrade(session);
   if (done && !options.finish && !options.rollback) done = upgrade_to_version(session);

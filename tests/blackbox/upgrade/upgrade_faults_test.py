@@ -2,6 +2,7 @@
 import os
 import pathlib
 import signal
+import subprocess
 
 import pytest
 
@@ -154,3 +155,27 @@ def test_the_kept_member_stays_down_when_etcd_loses_its_keys(old):
         assert major(kept) == 16 and kept.postmaster() is None
         settle(cluster)
     check_members(cluster, 18)
+
+
+RESET_FIRST_REQUESTS = r"""
+#define _GNU_SOURCE
+#include <errno.h>
+#include <string.h>
+#include <sys/socket.h>
+ssize_t send(int fd, const void *data, size_t size, int flags) {
+  static int resets = 4;
+  if (!resets || !memmem(data, size, "POST /pgdba/upgrade ", 20)) return sendto(fd, data, size, flags, NULL, 0);
+  --resets;
+  errno = ECONNRESET;
+  return -1;
+}
+"""
+
+
+def test_the_first_request_is_repeated_while_an_agent_restarts(cluster):
+    """A repeated command exited with 5 if it reached an agent that was just restarting on the upgraded data."""
+    library = os.path.join(cluster.base, "reset.so")
+    subprocess.run(["cc", "-shared", "-fPIC", "-x", "c", "-o", library, "-"], input=RESET_FIRST_REQUESTS, text=True, check=True, timeout=120)
+    result = cluster.run("cluster", "upgrade", "--name", cluster.name, "--to", major(cluster.primary()),
+                         environment={**cluster.environment(), "LD_PRELOAD": library})
+    assert "waiting for the agent of" in result.err and "already runs PostgreSQL" in result.err
