@@ -26,7 +26,8 @@ def pooler(postgres):
             yield pooler.start()
         finally:
             pooler.stop_and_check()
-            postgres.sql("alter role ann reset all; alter role ann in database postgres reset all; alter role all reset all")
+            postgres.sql("set statement_timeout = 0; alter role ann reset all; alter role ann in database postgres reset all; alter role all reset all;"
+                         "alter database postgres reset all")
 
 
 def show(client, name):
@@ -40,7 +41,8 @@ def show(client, name):
 
 
 @pytest.mark.parametrize("earlier_settings", [{}, {"lock_timeout": "5s"}], ids=["set", "reset all"])
-@pytest.mark.parametrize("owner, value", [("role ann", "90"), ("role ann in database postgres", "'90 ms'"), ("role all", "'0.09s'")])
+@pytest.mark.parametrize("owner, value", [("role ann", "90"), ("role ann in database postgres", "'90 ms'"), ("role all", "'0.09s'"),
+                                          ("database postgres", "'90000us'")])
 def test_settings_are_applied_despite_a_short_default_timeout(postgres, pooler, owner, value, earlier_settings):
     with psycopg.connect(host=postgres.folder, port=postgres.port, user="postgres", options="-c statement_timeout=0") as direct:
         direct.execute(f"alter {owner} set statement_timeout = {value}")
