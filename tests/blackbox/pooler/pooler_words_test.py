@@ -3,7 +3,6 @@
 The table is what PgBouncer 1.26.1 says to the same things (1.25's where they differ). Where ours says more, that is behind these words."""
 import re
 import signal
-import time
 
 import psycopg
 
@@ -14,7 +13,6 @@ from harness.wire import Failed, Wire
 FAILED = "password authentication failed"
 NOT_HERE = 'database "does_not_exist" does not exist'
 NOT_READY = "client disconnect while server was not ready"
-LOG_TIMEOUT = 0.02  # kLogTimeout in src/pooler/worker_log.cpp
 
 # What is done: what the client hears, and lines of the log. C: and S: stand for "C-0x1a: " and "S-0x1b: ", @ for "@127.0.0.1:PORT".
 # `end WHO: TEXT` are the two lines of a client that is sent away with this text.
@@ -319,25 +317,19 @@ def test_words():
 
 
 def test_who_is_refused_finds_it_in_the_log():
-    """Scripts search the log for an error as soon as they receive it. The error waits for its line, but only for LOG_TIMEOUT."""
+    """At once: scripts look there for the cause of an error that they just got."""
     with open_folder() as directory:
         pooler = Pooler(directory, {"app": "host=127.0.0.1 port=1"}, users='"postgres" ""\n"admin" ""\n', admin_users="admin", stats_period=3600)
-        missing = {}
-
-        def check(database, request):
-            words = f"no such database: {database}"
-            began = time.monotonic()
-            assert words in heard(request)
-            waited = time.monotonic() - began
-            if words not in pooler.logged():
-                missing[database] = waited
-
         try:
             pooler.start()
+            late = []
             for number in range(300):
-                check(f"nosuch{number}", lambda: pooler.connect(f"nosuch{number}"))
-                check(f"none{number}", lambda: console(pooler, f"PAUSE none{number}"))
-            assert all(waited >= LOG_TIMEOUT for waited in missing.values()), f"an error did not wait for its line: {missing}"
-            assert len(missing) <= 30, f"the line was missing after more than 5% of the errors: {missing}"
+                words = f"no such database: nosuch{number}"
+                assert words in heard(lambda: pooler.connect(f"nosuch{number}"))
+                late += [] if words in pooler.logged() else [words]
+                order = f"no such database: none{number}"
+                assert order in heard(lambda: console(pooler, f"PAUSE none{number}"))
+                late += [] if order in pooler.logged() else [order]
+            assert not late
         finally:
             pooler.stop()
