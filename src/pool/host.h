@@ -57,8 +57,8 @@ class Host {
   virtual void want_input(Conn& of, bool wanted) = 0;
   // What was sent still leaves (for a bounded time); nothing of this connection is reported any more.
   virtual void close(Conn& conn) = 0;
-  // What is sent to this client from now on leaves when all that was logged so far can be read, a few milliseconds later at most: who is
-  // refused may look into the log at once.
+  // Delays what is sent to this client from now on until everything logged so far has been written, so that a client finds the cause of an
+  // error in the log. The delay is limited, and a log that has exceeded the limit delays no further reply until it has written that line.
   virtual void log_first(Client& client) { static_cast<void>(client); }
   // Connects, with TLS as the target says. Core::server_connected() or server_lost() follows.
   virtual void connect(Server& server) = 0;

@@ -192,6 +192,7 @@ class Worker : public pool::Host {
     int64_t until = 0;
   };
   std::vector<Held> held_;
+  uint64_t overdue_line_ = 0;    // the newest log line for which a reply has waited until the limit
   int handshakes_ = 0;           // steps of them in this round
   // Leave for another worker at the end of the round, when nothing of this round points at them any more.
   struct Departure {

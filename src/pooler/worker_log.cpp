@@ -1,4 +1,6 @@
 // What a worker logs of its connections, and answers that wait until it can be read.
+#include <algorithm>
+
 #include "net/log.h"
 #include "pool/login/client_login.h"
 #include "pooler/directory.h"
@@ -9,7 +11,8 @@ namespace pgdba::pooler {
 
 namespace {
 
-constexpr int64_t kLogTimeout = 20'000;  // microseconds: a full disk keeps no answer back for longer
+// In microseconds. A busy machine can take more than 100 ms to schedule the thread that writes the log.
+constexpr int64_t kLogTimeout = 500'000;
 
 }  // namespace
 
@@ -30,7 +33,7 @@ bool Worker::logs_debug() const {
 void Worker::log_first(pool::Client& client) {
   Socket* socket = socket_of(client);
   const uint64_t line = log::newest_line();
-  if (socket == nullptr || log::written(line)) return;
+  if (socket == nullptr || log::written(line) || !log::written(overdue_line_)) return;
   if (socket->held) {
     for (Held& held : held_) {
       if (held.socket == socket) held.line = line;
@@ -44,6 +47,7 @@ void Worker::log_first(pool::Client& client) {
 void Worker::let_held_go(bool all) {
   std::vector<Socket*> ready;
   std::erase_if(held_, [&](const Held& held) {
+    if (core_.now() >= held.until) overdue_line_ = std::max(overdue_line_, held.line);
     const bool goes = all || log::written(held.line) || core_.now() >= held.until;
     if (goes) ready.push_back(held.socket);
     return goes;
