@@ -1,6 +1,7 @@
 """What befalls a deployment, by docker alone, so that it is the same for every stack of these files: inject(stack, leader) and
 heal(stack, leader). Used by the tests and by bench/compose.py."""
 import dataclasses
+import signal
 import subprocess
 import threading
 import time
@@ -49,7 +50,14 @@ def connect(_stack, leader):
 
 def kill_agent(_stack, leader):
     """The first process below the container's init: pgdba's agent, or Patroni. The container ends with it, and Docker starts it again."""
-    docker("exec", leader, "bash", "-c", "kill -9 $(cut -d' ' -f1 /proc/1/task/1/children)")
+    def init_process():
+        return docker("inspect", "--format", "{{.State.Pid}}", leader)
+    before = init_process()
+    done = subprocess.run(["docker", "exec", leader, "bash", "-c", "kill -9 $(cut -d' ' -f1 /proc/1/task/1/children)"],
+                          capture_output=True, text=True, timeout=120)
+    # The end of the container also kills the shell, unless that has already exited.
+    assert done.returncode in (0, 128 + signal.SIGKILL), done
+    wait_until(f"the container {leader} has ended", 30, lambda: init_process() != before)
 
 
 def stop_start(stack, _leader):
