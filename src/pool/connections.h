@@ -23,6 +23,7 @@
 #include "pool/servers/share.h"
 #include "pool/session/parameter_reports.h"
 #include "pool/session/parameters.h"
+#include "pool/session/restore_attempts.h"
 #include "pool/session/session.h"
 #include "pool/session/session_query.h"
 #include "pool/session/insertions.h"
@@ -186,7 +187,9 @@ struct OwnQueries {
   std::unique_ptr<Insertions> insertions;  // into the running Query
   PortalResets portal_resets;
   ParameterReports reports;
-  bool restoring = false;  // the hidden Query sets that again, and its ReadyForQuery is the client's
+  // Not null while a hidden Query restores the startup parameters. Its ReadyForQuery is the client's.
+  std::unique_ptr<RestoreAttempts> restoring;
+  bool discarded_all = false;  // the running requests include a DISCARD ALL, which an error does not undo
 };
 
 // What clients have left in a server's session, or may have.

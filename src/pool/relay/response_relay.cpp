@@ -85,7 +85,7 @@ ResponseRelay::Response ResponseRelay::flush_and_close(Server& server, MessageCu
     server.transaction.requests_answered();
     server.naming.forgets = server.naming.hidden_rows = server.naming.looks = false;
     server.naming.deallocated.clear();
-    server.cancel_again = false;
+    server.cancel_again = server.ours.discarded_all = false;
   }
   if (server.transaction.status() != 'I') {
     client.input_at = now();  // from now on it is idle in its transaction
@@ -112,6 +112,10 @@ ResponseRelay::Response ResponseRelay::take_error(Server& server, MessageCursor&
   server.naming.looks = false;
   server.naming.parsed = nullptr;
   if (std::exchange(server.ours.discards, false)) server.left.stranger = true;
+  if (std::exchange(server.ours.discarded_all, false)) {  // the error may have undone the statements behind it
+    server.left.undone = true;
+    server.left.traces.reset_names.emplace_back("all");
+  }
   if ((server.left.traces.kinds & trace::setting) != 0) server.left.traces.kinds |= trace::listed;
   std::string replacement = cursor.whole() ? StatementRelay::client_error(server, failed, body) : std::string();
   if (replacement.empty() && cursor.whole() && server.ours.insertions) replacement = server.ours.insertions->with_client_position(cursor.seen());
@@ -322,6 +326,7 @@ void ResponseRelay::on_complete_tag(Server& server, std::string_view body) {
     return;
   }
   if (body != deallocate && body != discard) return;
+  if (body == discard && reads_texts) server.ours.discarded_all = true;
   if (body == discard && server.client == nullptr) server.parameters = parameters_.with_own(server.parameters, {});
   server.statements.clear();
   server.left.prepared_checks.clear();

@@ -157,20 +157,56 @@ bool SessionSettings::restore_startup(Server& server) {
     const std::string& name = parameters_.names()[i];
     if (!named(name) && (unchanged || !may_be_reset_unseen(server, name))) requested.values[i].reset();
   }
-  std::string sql = StartupResets::take_privileged(server, requested.own);
-  sql += parameters_.restore_query(requested, *client.session.parameters, server.pool->access.setting_functions);
-  if (sql.empty()) return false;
+  const bool functions = server.pool->access.setting_functions;
+  std::string prefix = StartupResets::take_privileged(server, requested.own);
+  const std::string sql = parameters_.restore_query(requested, *client.session.parameters, functions);
+  if (prefix.empty() && sql.empty()) return false;
   if (server.transaction.status() == 'I' &&
       (server.left.hinders_queries || std::ranges::any_of(server.parameters->own, affects_plans, &Setting::name)))
-    sql.insert(0, "SET LOCAL jit_expressions=off;");
+    prefix.insert(0, "SET LOCAL jit_expressions=off;");
+  send_restore(server, prefix + sql);
+  server.requests.push(Request::query);
+  server.naming.own_unnamed = false;
+  server.ours.restoring = std::make_unique<RestoreAttempts>(std::move(prefix), std::move(requested), functions);
+  ++server.ours.hidden;
+  return true;
+}
+
+void SessionSettings::send_restore(Server& server, std::string_view sql) {
   std::string message;
   wire::append_query(message, sql);
   send(server, message);
-  server.requests.push(Request::query);
-  server.naming.own_unnamed = false;
-  server.ours.restoring = true;
-  ++server.ours.hidden;
-  return true;
+}
+
+void SessionSettings::read_restore_response(Server& server, const wire::Message& message, std::string_view raw) {
+  if (message.type == wire::backend::parameter_status) server.ours.reports.hold(message.body, server.reported);
+  if (message.type == wire::backend::data_row) server.ours.restoring->read_row(message.body);
+  if (message.type != wire::backend::error_response) return;
+  if (server.transaction.status() == 'I') return server.ours.restoring->read_error(message.body);
+  // The error aborts the client's transaction, including the RESET.
+  use<Batch>().pass(raw);
+  use<RelayOutput>().send_batch(*server.client);
+}
+
+// False: another query has been sent, or the client has been disconnected.
+bool SessionSettings::restore_answered(Server& server) {
+  Client& client = *server.client;
+  RestoreAttempts& attempts = *server.ours.restoring;
+  const std::string reason = attempts.error().value_or("canceling statement due to statement timeout");
+  const std::string sql = attempts.next_query(parameters_, *client.session.parameters);
+  if (sql.empty() && !attempts.error()) {
+    server.ours.restoring.reset();
+    --server.ours.hidden;
+    if (server.requests.size() > 1) use<CancelRequests>().send_late_cancels(server);
+    return true;
+  }
+  // The client's next request would run before another attempt.
+  const bool overtaken = server.requests.size() > 1 || client.pass != 0;
+  if (sql.empty() || overtaken)
+    close_unrestored(client, reason);
+  else
+    send_restore(server, sql);
+  return false;
 }
 
 // Answers to our own Queries in front of the client's; what follows them is the client's.
@@ -185,18 +221,13 @@ size_t SessionSettings::hidden_responses(Server& server, std::string_view in) {
       return in.size();
     }
     if (server.ours.restoring && message.type == wire::backend::ready_for_query) {
-      server.ours.restoring = false;
-      --server.ours.hidden;
-      if (server.requests.size() > 1) use<CancelRequests>().send_late_cancels(server);
-      return done;
+      if (restore_answered(server)) return done;
+      if (server.dead || server.client == nullptr) return in.size();
+      done += message.size();
+      continue;
     }
     if (use<RecoveryDriver>().ends_server(server, message)) return in.size();
-    if (server.ours.restoring && message.type == wire::backend::parameter_status)
-      server.ours.reports.hold(message.body, server.reported);
-    if (server.ours.restoring && message.type == wire::backend::error_response) {
-      use<Batch>().pass(in.substr(done, message.size()));
-      use<RelayOutput>().send_batch(*server.client);
-    }
+    if (server.ours.restoring) read_restore_response(server, message, in.substr(done, message.size()));
     if (message.type == wire::backend::notification_response)
       use<RelayOutput>().send_notification(server, in.substr(done, message.size()));
     done += message.size();
@@ -216,16 +247,19 @@ bool SessionSettings::preface_answered(Server& server) {
   Client& client = *server.client;
   if (!server.ours.refusal.empty()) {
     // Its statement is on its way, and may have been carried out without its settings.
-    const std::string text = "the settings of this session could not be restored (" +
-                             std::exchange(server.ours.refusal, {}) +
-                             "): whether the statement was carried out is not known";
-    use<Closer>().close_client(client, {.sqlstate = "08007", .text = text});
+    close_unrestored(client, std::exchange(server.ours.refusal, {}));
     return false;
   }
   if (!server.ours.preface.empty()) settings_fit(server);
   server.ours.preface.clear();
   use<CancelRequests>().send_late_cancels(server);
   return true;
+}
+
+void SessionSettings::close_unrestored(Client& client, const std::string& reason) {
+  const std::string text = "the settings of this session could not be restored (" + reason +
+                           "): whether the statement was carried out is not known";
+  use<Closer>().close_client(client, {.sqlstate = "08007", .text = text});
 }
 
 }  // namespace pgdba::pool

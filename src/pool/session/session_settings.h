@@ -2,6 +2,9 @@
 //
 // Invariant: the client's requests reach the server only behind the statements that apply its settings. If PostgreSQL
 // might reject or cancel those statements, the requests wait for their result.
+//
+// Invariant: when startup parameters are restored after a transaction has ended, the client never receives an error of
+// that query as the result of its own statement, and never continues without them.
 #pragma once
 
 #include "pool/component.h"
@@ -24,7 +27,11 @@ class SessionSettings : Component<Batch, CancelRequests, Closer, InternalQueries
  private:
   void log_changes(const Server& server, const Client& client);
   void log_spellings(const Server& server, const Client& client);
+  void send_restore(Server& server, std::string_view sql);
+  void read_restore_response(Server& server, const wire::Message& message, std::string_view raw);
+  bool restore_answered(Server& server);
   bool preface_answered(Server& server);
+  void close_unrestored(Client& client, const std::string& reason);
 };
 
 }  // namespace pgdba::pool

@@ -1,0 +1,105 @@
+"""A timeout canceled the query that restores startup parameters. A committed write was reported as failed, and the parameters stayed reset."""
+import contextlib
+import threading
+
+import psycopg
+import pytest
+
+from harness import wire
+from harness.pooler import Pooler, open_folder, running_postgres
+from harness.wire import Failed, Wire
+
+DELAY_SECONDS = 0.6
+
+
+@pytest.fixture(scope="module")
+def postgres(program):
+    with running_postgres("autovacuum=off") as server:
+        server.sql("create role low; create role other; create role ann login in role low, other; create table t (id int); grant all on t to public;"
+                   "create function public.run(statement text) returns void language plpgsql as $$ begin execute statement; end $$")
+        yield server
+
+
+@pytest.fixture
+def pooler(postgres):
+    with open_folder() as directory:
+        pooler = Pooler(directory, {"*": f"host=127.0.0.1 port={postgres.port}"}, '"ann" ""\n', default_pool_size=1, server_tls_sslmode="disable")
+        try:
+            yield pooler
+        finally:
+            pooler.stop_and_check()
+            postgres.sql("alter role ann reset all; grant low to ann; truncate t")
+
+
+@contextlib.contextmanager
+def blocked_restore(postgres):
+    """Removes set_config() from the catalog caches, so that its next call waits for a lock."""
+    with psycopg.connect(host=postgres.folder, port=postgres.port, user="postgres") as direct:
+        direct.execute("alter function pg_catalog.set_config cost 1")
+        direct.commit()
+        direct.execute("lock pg_proc")
+        release = threading.Timer(DELAY_SECONDS, direct.commit)
+        release.start()
+        try:
+            yield
+        finally:
+            release.join()
+
+
+def show(client, *names):
+    return [client.value(f"show {name}") for name in names]
+
+
+@pytest.mark.parametrize("timeout", ["statement_timeout", "lock_timeout"])
+@pytest.mark.parametrize("mode", ["transaction", "statement"])
+def test_a_committed_write_is_not_reported_as_failed(postgres, pooler, mode, timeout):
+    call = "select public.run('insert into public.t values (1)')"
+    with Wire(pooler.start(pool_mode=mode).port, "ann", search_path="a", **{timeout: "10s"}) as client:
+        client.sql(f"set {timeout} = 200")
+        client.sql(call)
+        with blocked_restore(postgres):
+            client.sql(call)
+        assert show(client, timeout, "search_path") == ["200ms", "a"]
+        assert client.value("select count(*) from public.t") == "2"
+
+
+@pytest.mark.parametrize("timeout", ["statement_timeout", "lock_timeout"])
+@pytest.mark.parametrize("command", ["reset all", "discard all"])
+def test_startup_parameters_return_despite_a_short_default_timeout(postgres, pooler, command, timeout):
+    postgres.sql(f"alter role ann set {timeout} = 200")
+    with Wire(pooler.start(pool_mode="session").port, "ann", search_path="a", role="low", **{timeout: "10s"}) as client:
+        client.sql(command)
+        with blocked_restore(postgres):
+            client.sql(command)
+        assert show(client, timeout, "search_path", "role") == ["10s", "a", "low"]
+
+
+def test_startup_parameters_return_after_an_error_behind_discard_all(postgres, pooler):
+    postgres.sql("alter role ann set lock_timeout = 200")
+    with Wire(pooler.start(pool_mode="transaction").port, "ann", search_path="a,b", role="low") as client:
+        client.sql("discard all")
+        with blocked_restore(postgres), pytest.raises(Failed, match="lock timeout"):
+            client.sql("discard all")
+        assert show(client, "search_path", "role") == ["a,b", "low"]
+
+
+def test_a_request_that_overtakes_a_canceled_restore_ends_the_connection(postgres, pooler):
+    postgres.sql("alter role ann set statement_timeout = 400")
+    with Wire(pooler.start(pool_mode="session").port, "ann", search_path="a") as client:
+        client.sql("reset all")
+        with blocked_restore(postgres):
+            client.send(wire.query("reset all"))
+            client.until("C")
+            client.send(wire.query("show search_path"))
+            with pytest.raises(Failed, match="could not be restored") as error:
+                client.finish()
+        assert error.value.sqlstate == "08007"
+
+
+def test_a_role_that_cannot_be_restored_ends_the_connection(postgres, pooler):
+    with Wire(pooler.start(pool_mode="session").port, "ann", role="low") as client:
+        assert show(client, "role") == ["low"]
+        postgres.sql("revoke low from ann")
+        with pytest.raises(Failed, match="permission denied to set role") as error:
+            client.sql("discard all")
+        assert error.value.sqlstate == "08007"
