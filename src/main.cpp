@@ -1,6 +1,7 @@
 // One program, several processes: the guardian and the supervisor start small, before anything else is built; the agent
 // has the rest; everything that a person types is the command line.
 #include <cstdio>
+#include <cstdlib>
 #include <string>
 #include <string_view>
 #include <sys/prctl.h>
@@ -15,6 +16,7 @@
 #include "deploy/supervisor/supervisor.h"
 #include "guardian/guardian.h"
 #include "net/helpers.h"
+#include "net/log.h"
 #include "os/executable.h"
 #include "pooler/main.h"
 #include "upgrade/main.h"
@@ -25,10 +27,7 @@ namespace {
 // go on working.
 bool called_pgbouncer(std::string_view path) { return path.substr(path.rfind('/') + 1).starts_with("pgbouncer"); }
 
-}  // namespace
-
-int main(int argc, char** argv) {
-  pgdba::net::disable_openssl_cleanup();
+int run(int argc, char** argv) {
   if (argc > 0 && called_pgbouncer(argv[0])) {
     return pgdba::pooler::pooler_main(std::vector<std::string>(argv + 1, argv + argc), "pgbouncer");
   }
@@ -47,4 +46,14 @@ int main(int argc, char** argv) {
   if (command == "agent") return pgdba::agent::agent_main(std::vector<std::string>(argv + 2, argv + argc));
   if (command == "pooler") return pgdba::pooler::pooler_main(std::vector<std::string>(argv + 2, argv + argc), "pgdba pooler");
   return pgdba::cli::main(argc, argv, pgdba::source_commit());
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+  pgdba::net::disable_openssl_cleanup();
+  const int status = run(argc, argv);
+  // exit() flushes every stream, and would wait for a blocked log without limit.
+  if (!pgdba::log::flush()) std::_Exit(status);
+  return status;
 }

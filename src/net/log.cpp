@@ -294,10 +294,11 @@ uint64_t dropped() { return Writer::get().dropped; }
 uint64_t newest_line() { return Writer::get().newest; }
 bool written(uint64_t line) { return Writer::get().written >= line; }
 
-void flush() {
+bool flush() {
   Writer& writer = Writer::get();
   std::unique_lock lock(writer.mutex);
-  writer.drained.wait_for(lock, std::chrono::seconds(1), [&] { return writer.waiting.empty() && !writer.writing; });
+  const auto is_drained = [&] { return writer.waiting.empty() && !writer.writing; };
+  return writer.drained.wait_for(lock, std::chrono::seconds(1), is_drained);
 }
 
 Result<Level> parse_level(std::string_view text) {

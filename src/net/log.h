@@ -42,7 +42,7 @@ struct Options {
 Result<void> init(const Options& options);  // may be called again (reload)
 void set_level(Level level);
 Level level();
-void flush();  // waits for the helper thread at most 1 s
+bool flush();  // false: the helper thread has not written every line within 1 s
 // For whoever must not act before its line can be read: the number of the newest line, and whether that one has been written (or dropped).
 uint64_t newest_line();
 bool written(uint64_t line);

@@ -90,3 +90,10 @@ def test_errors_stop_waiting_for_a_blocked_log_until_it_recovers(piped):
     log.drain_until("no such database: other99")
     with Wire(pooler.port, login=False) as client:
         assert_reply_waits(client, wire.startup("postgres", "absent"), log)
+
+
+def test_the_pooler_exits_while_its_log_is_blocked(piped):
+    pooler, log = piped
+    log.fill()
+    refuse(pooler, "absent")
+    pooler.quit()
