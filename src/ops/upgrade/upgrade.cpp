@@ -41,19 +41,26 @@ void warn_after_failover(UpgradeSession& session) {
                   session.record.source));
 }
 
-// An agent restarts when it has installed the upgraded data, which can interrupt this request.
-Outcome<void> read_upgrade_record(UpgradeSession& session) {
-  const net::Loop& loop = session.site.action->context.loop;
-  const std::string member = session.site.any_member().name;
-  const BootTime deadline = loop.after(10s);
-  auto read = session.request(member, "state");
-  const auto interrupted = [&] { return !read && read.error().exit == Exit::unreachable && loop.now() < deadline; };
-  if (interrupted()) session.progress().phase("waiting for the agent of " + member);
+// An agent restarts when it has installed the upgraded data, which can interrupt a command's first requests.
+template <class Request>
+auto repeat_while_unreachable(Context& context, const std::string& phase, const Request& request) {
+  const BootTime deadline = context.loop.after(10s);
+  auto result = request();
+  const auto interrupted = [&] {
+    return !result && result.error().exit == Exit::unreachable && context.loop.now() < deadline;
+  };
+  if (interrupted()) context.progress.phase(phase);
   while (interrupted()) {
     std::this_thread::sleep_for(100ms);
-    read = session.request(member, "state");
+    result = request();
   }
-  return read;
+  return result;
+}
+
+Outcome<void> read_upgrade_record(UpgradeSession& session) {
+  const std::string member = session.site.any_member().name;
+  return repeat_while_unreachable(session.site.action->context, "waiting for the agent of " + member,
+                                  [&] { return session.request(member, "state"); });
 }
 
 // The source aborts the upgrade when these requests stop.
@@ -185,7 +192,8 @@ Outcome<void> upgrade_to_version(UpgradeSession& session) {
 }  // namespace
 
 Outcome<UpgradeSummary> upgrade(Context& context, const UpgradeOptions& options) {
-  auto site = BackupSite::find(context, options.target);
+  auto site = repeat_while_unreachable(context, "waiting for a member to respond",
+                                       [&] { return BackupSite::find(context, options.target); });
   if (!site) return tl::unexpected(site.error());
   const auto alone = refuse_with_second_site(site->action->before, "both must run the same major version");
   if (!alone && !options.finish) return tl::unexpected(alone.error());

@@ -162,20 +162,25 @@ RESET_FIRST_REQUESTS = r"""
 #include <errno.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <time.h>
 ssize_t send(int fd, const void *data, size_t size, int flags) {
-  static int resets = 4;
-  if (!resets || !memmem(data, size, "POST /pgdba/upgrade ", 20)) return sendto(fd, data, size, flags, NULL, 0);
-  --resets;
+  static time_t first;
+  if (!memmem(data, size, REQUEST, strlen(REQUEST))) return sendto(fd, data, size, flags, NULL, 0);
+  if (!first) first = time(NULL);
+  if (time(NULL) > first + 1) return sendto(fd, data, size, flags, NULL, 0);
   errno = ECONNRESET;
   return -1;
 }
 """
 
 
-def test_the_first_request_is_repeated_while_an_agent_restarts(cluster):
+@pytest.mark.parametrize("interrupted, phase", [("POST /pgdba/upgrade ", "waiting for the agent of"), (" HTTP/1.1", "waiting for a member")],
+                         ids=["record", "status"])
+def test_the_first_request_is_repeated_while_an_agent_restarts(cluster, interrupted, phase):
     """A repeated command exited with 5 if it reached an agent that was just restarting on the upgraded data."""
     library = os.path.join(cluster.base, "reset.so")
-    subprocess.run(["cc", "-shared", "-fPIC", "-x", "c", "-o", library, "-"], input=RESET_FIRST_REQUESTS, text=True, check=True, timeout=120)
+    subprocess.run(["cc", "-shared", "-fPIC", f'-DREQUEST="{interrupted}"', "-x", "c", "-o", library, "-"], input=RESET_FIRST_REQUESTS, text=True,
+                   check=True, timeout=120)
     result = cluster.run("cluster", "upgrade", "--name", cluster.name, "--to", major(cluster.primary()),
                          environment={**cluster.environment(), "LD_PRELOAD": library})
-    assert "waiting for the agent of" in result.err and "already runs PostgreSQL" in result.err
+    assert phase in result.err and "already runs PostgreSQL" in result.err
