@@ -32,11 +32,12 @@ def pooler(postgres):
 
 
 @contextlib.contextmanager
-def blocked_restore(postgres):
+def blocked_restore(postgres, warm_up=lambda: None):
     """Removes set_config() from the catalog caches, so that its next call waits for a lock."""
     with psycopg.connect(host=postgres.folder, port=postgres.port, user="postgres") as direct:
         direct.execute("alter function pg_catalog.set_config cost 1")
         direct.commit()
+        warm_up()
         direct.execute("lock pg_proc")
         release = threading.Timer(DELAY_SECONDS, direct.commit)
         release.start()
@@ -54,13 +55,19 @@ def show(client, *names):
 @pytest.mark.parametrize("mode", ["transaction", "statement"])
 def test_a_committed_write_is_not_reported_as_failed(postgres, pooler, mode, timeout):
     call = "select public.run('insert into public.t values (1)')"
-    with Wire(pooler.start(pool_mode=mode).port, "ann", search_path="a", **{timeout: "10s"}) as client:
+    with Wire(pooler.start(pool_mode=mode).port, "ann", search_path="a", **{timeout: "10s"}) as client, Wire(pooler.port, "ann") as other:
         client.sql(f"set {timeout} = 200")
         client.sql(call)
-        with blocked_restore(postgres):
+
+        def warm_up():
+            """The other client needs no restore, so it caches everything but set_config()."""
+            other.sql(call)
+            assert show(client, timeout) == ["200ms"]
+
+        with blocked_restore(postgres, warm_up):
             client.sql(call)
         assert show(client, timeout, "search_path") == ["200ms", "a"]
-        assert client.value("select count(*) from public.t") == "2"
+        assert client.value("select count(*) from public.t") == "3"
 
 
 @pytest.mark.parametrize("timeout", ["statement_timeout", "lock_timeout"])
