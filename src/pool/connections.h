@@ -189,7 +189,7 @@ struct OwnQueries {
   ParameterReports reports;
   // Not null while a hidden Query restores the startup parameters. Its ReadyForQuery is the client's.
   std::unique_ptr<RestoreAttempts> restoring;
-  bool discarded_all = false;  // the running requests include a DISCARD ALL, which an error does not undo
+  std::vector<RequestRange> after_discard;  // the requests that restore them after each DISCARD ALL
 };
 
 // What clients have left in a server's session, or may have.

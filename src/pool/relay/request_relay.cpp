@@ -243,6 +243,10 @@ size_t RequestRelay::forward(Client& client, std::string_view in) {
     cursor.at += more;
   }
   if (client.server->requests.empty() && !begin_requests(client, cursor, cursor.at == in.data())) return 0;
+  if (client.server->ours.restoring) [[unlikely]] {  // that query may have to be repeated
+    client.server->naming.forgets = true;
+    if (waits_for_names(client)) return 0;
+  }
   while (cursor.have() >= wire::kHeadSize) {
     const uint32_t length = wire::load_u32(cursor.at + 1);
     if (length < wire::kMinLength || length > settings_.max_packet_size || !wire::is_frontend_type(*cursor.at)) {

@@ -81,6 +81,7 @@ void Requests::copy_in() {
     } else {
       if (i != 0) in_copy_ = false;
       append(entry);  // not beyond the place that was just read
+      --added_;
     }
   }
 }

@@ -62,6 +62,9 @@ class Requests {
  public:
   [[nodiscard]] bool empty() const { return count_ == 0; }
   [[nodiscard]] size_t size() const { return count_; }
+  // Requests are numbered consecutively: the oldest outstanding one, and the next one to be added.
+  [[nodiscard]] uint64_t first_number() const { return added_ - count_; }
+  [[nodiscard]] uint64_t next_number() const { return added_; }
   // The server is reading on to the next Sync: what the client sends until then will not be answered.
   [[nodiscard]] bool skipping() const { return skipping_; }
   // Nothing is owed, and nothing that was sent waits for a Sync: another client may follow.
@@ -205,6 +208,7 @@ class Requests {
     if (count_ == capacity_) grow();
     ring_[(first_ + count_) & (capacity_ - 1)] = entry;
     ++count_;
+    ++added_;
   }
   void pop() {
     if (has_undo(ring_[first_])) drop_undo();
@@ -224,6 +228,7 @@ class Requests {
   size_t capacity_ = kInline;  // a power of two
   size_t first_ = 0;
   size_t count_ = 0;
+  uint64_t added_ = 0;
   bool skipping_ = false;
   bool in_copy_ = false;      // also for a client that does not know yet that it has failed: up to its next request
   bool unsynced_ = false;     // something was sent that only a Sync ends

@@ -18,6 +18,7 @@
 #include "pool/servers/assignment.h"
 #include "pool/session/session_settings.h"
 #include "pool/session/session_tracker.h"
+#include "pool/session/startup_resets.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
 
@@ -85,7 +86,7 @@ ResponseRelay::Response ResponseRelay::flush_and_close(Server& server, MessageCu
     server.transaction.requests_answered();
     server.naming.forgets = server.naming.hidden_rows = server.naming.looks = false;
     server.naming.deallocated.clear();
-    server.cancel_again = server.ours.discarded_all = false;
+    server.cancel_again = false;
   }
   if (server.transaction.status() != 'I') {
     client.input_at = now();  // from now on it is idle in its transaction
@@ -106,16 +107,20 @@ ResponseRelay::Response ResponseRelay::take_error(Server& server, MessageCursor&
   if (!cursor.whole() && cursor.size < kMaxSeen) return Response::incomplete;
   server.copying = false;
   const std::string_view body = cursor.body();
+  if (StartupResets::restores_after_discard(server)) {
+    if (const auto error = wire::parse_error_response(body); error && error->severity == "ERROR") {
+      use<Batch>().pass_before(cursor);
+      use<RelayOutput>().send_batch(*server.client);
+      use<SessionSettings>().close_unrestored(*server.client, std::string(error->message));
+      return Response::lost;
+    }
+  }
   const Requests::Failed failed = server.requests.error();
   use<StatementRelay>().undo(server, failed);
   if (cursor.whole()) on_error(server, body, failed.duplicate || failed.outdated || failed.refused);
   server.naming.looks = false;
   server.naming.parsed = nullptr;
   if (std::exchange(server.ours.discards, false)) server.left.stranger = true;
-  if (std::exchange(server.ours.discarded_all, false)) {  // the error may have undone the statements behind it
-    server.left.undone = true;
-    server.left.traces.reset_names.emplace_back("all");
-  }
   if ((server.left.traces.kinds & trace::setting) != 0) server.left.traces.kinds |= trace::listed;
   std::string replacement = cursor.whole() ? StatementRelay::client_error(server, failed, body) : std::string();
   if (replacement.empty() && cursor.whole() && server.ours.insertions) replacement = server.ours.insertions->with_client_position(cursor.seen());
@@ -326,7 +331,6 @@ void ResponseRelay::on_complete_tag(Server& server, std::string_view body) {
     return;
   }
   if (body != deallocate && body != discard) return;
-  if (body == discard && reads_texts) server.ours.discarded_all = true;
   if (body == discard && server.client == nullptr) server.parameters = parameters_.with_own(server.parameters, {});
   server.statements.clear();
   server.left.prepared_checks.clear();

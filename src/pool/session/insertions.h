@@ -1,6 +1,7 @@
 // What a server connection holds for StartupResets.
 #pragma once
 
+#include <cstdint>
 #include <map>
 #include <string>
 #include <string_view>
@@ -30,7 +31,16 @@ class Insertions {
   size_t running_ = 0;
 };
 
-// The statements that follow the Execute of a portal, by its name.
-using PortalResets = std::map<std::string, std::vector<std::string>, std::less<>>;
+// The statements that follow the Execute of a portal.
+struct PortalReset {
+  std::vector<std::string> statements;
+  bool discards = false;
+};
+using PortalResets = std::map<std::string, PortalReset, std::less<>>;
+
+// Numbers of requests, excluding `end`.
+struct RequestRange {
+  uint64_t begin = 0, end = 0;
+};
 
 }  // namespace pgdba::pool

@@ -192,21 +192,17 @@ void SessionSettings::read_restore_response(Server& server, const wire::Message&
 bool SessionSettings::restore_answered(Server& server) {
   Client& client = *server.client;
   RestoreAttempts& attempts = *server.ours.restoring;
-  const std::string reason = attempts.error().value_or("canceling statement due to statement timeout");
-  const std::string sql = attempts.next_query(parameters_, *client.session.parameters);
-  if (sql.empty() && !attempts.error()) {
-    server.ours.restoring.reset();
-    --server.ours.hidden;
-    if (server.requests.size() > 1) use<CancelRequests>().send_late_cancels(server);
-    return true;
-  }
-  // The client's next request would run before another attempt.
-  const bool overtaken = server.requests.size() > 1 || client.pass != 0;
-  if (sql.empty() || overtaken)
-    close_unrestored(client, reason);
-  else
+  if (const std::string sql = attempts.next_query(parameters_, *client.session.parameters); !sql.empty()) {
     send_restore(server, sql);
-  return false;
+    return false;
+  }
+  if (const std::optional<std::string> error = attempts.error()) {
+    close_unrestored(client, *error);
+    return false;
+  }
+  server.ours.restoring.reset();
+  --server.ours.hidden;
+  return true;
 }
 
 // Answers to our own Queries in front of the client's; what follows them is the client's.

@@ -4,7 +4,7 @@
 // might reject or cancel those statements, the requests wait for their result.
 //
 // Invariant: when startup parameters are restored after a transaction has ended, the client never receives an error of
-// that query as the result of its own statement, and never continues without them.
+// that query as the result of its own statement, and requests that it sends meanwhile wait.
 #pragma once
 
 #include "pool/component.h"
@@ -23,6 +23,7 @@ class SessionSettings : Component<Batch, CancelRequests, Closer, InternalQueries
   void respell_startup(Client& client);
   bool restore_startup(Server& server);
   size_t hidden_responses(Server& server, std::string_view in);
+  void close_unrestored(Client& client, const std::string& reason);
 
  private:
   void log_changes(const Server& server, const Client& client);
@@ -31,7 +32,6 @@ class SessionSettings : Component<Batch, CancelRequests, Closer, InternalQueries
   void read_restore_response(Server& server, const wire::Message& message, std::string_view raw);
   bool restore_answered(Server& server);
   bool preface_answered(Server& server);
-  void close_unrestored(Client& client, const std::string& reason);
 };
 
 }  // namespace pgdba::pool

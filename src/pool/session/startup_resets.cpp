@@ -60,6 +60,18 @@ void append_hidden(Server& server, std::string& messages, const std::vector<std:
   InternalRequests::close_portal(server, messages);
 }
 
+// DISCARD ALL commits at once. In a transaction of their own, the statements survive a later error in the pipeline, and
+// an error among them makes the client's next statements fail.
+void append_after_discard(Server& server, std::string& messages, std::vector<std::string> statements) {
+  statements.insert(statements.begin(), "BEGIN");
+  statements.emplace_back("COMMIT");
+  const Requests& requests = server.requests;
+  std::erase_if(server.ours.after_discard, [&](RequestRange each) { return each.end <= requests.first_number(); });
+  const uint64_t begin = requests.next_number();
+  append_hidden(server, messages, statements);
+  server.ours.after_discard.push_back({begin, requests.next_number()});
+}
+
 }  // namespace
 
 bool Insertions::complete(std::string_view tag) {
@@ -194,7 +206,7 @@ void StartupResets::send_discard(Server& server, std::string_view text, const st
   server.requests.push_hidden(Request::bind);
   wire::append_execute(messages, "");
   server.requests.push(Request::execute);
-  append_hidden(server, messages, statements);
+  append_after_discard(server, messages, statements);
   wire::append_sync(messages);
   server.requests.push(Request::sync);
   server.naming.own_unnamed = false;
@@ -207,9 +219,13 @@ void StartupResets::bind(Client& client, std::string_view portal, const Traces* 
   if (traces == nullptr || traces->resets.empty() || client.server->requests.skipping()) return;
   std::vector<std::string> statements = statements_after(client, traces->resets.front());
   if (statements.empty()) return;
-  // DISCARD ALL commits at once, so a later error in the pipeline must not undo these either.
-  if (traces->resets.front().discards) statements.insert(statements.end(), {"BEGIN", "COMMIT"});
-  portals.emplace(portal, std::move(statements));
+  portals.emplace(portal, PortalReset{std::move(statements), traces->resets.front().discards});
+}
+
+bool StartupResets::restores_after_discard(const Server& server) {
+  const uint64_t running = server.requests.first_number();
+  return std::ranges::any_of(server.ours.after_discard,
+                             [&](RequestRange each) { return each.begin <= running && running < each.end; });
 }
 
 Step StartupResets::execute(Client& client, MessageCursor& cursor) {
@@ -221,7 +237,10 @@ Step StartupResets::execute(Client& client, MessageCursor& cursor) {
   if (portal == server.ours.portal_resets.end() || !cursor.whole()) return Step::passed;
   use<Batch>().pass_before(cursor);
   std::string messages(cursor.seen());
-  append_hidden(server, messages, portal->second);
+  if (portal->second.discards)
+    append_after_discard(server, messages, portal->second.statements);
+  else
+    append_hidden(server, messages, portal->second.statements);
   use<InternalRequests>().send(server, messages);
   return Step::taken;
 }

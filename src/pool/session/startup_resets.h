@@ -2,7 +2,8 @@
 //
 // A server connection has never seen that packet, so the pooler sets the parameters again. Invariant: it does so
 // directly behind the command and in the same transaction, so no statement of the client sees the server's defaults.
-// The client receives no result of the inserted statements.
+// The client receives no result of the inserted statements. DISCARD ALL cannot be rolled back, so an error in the
+// statements that follow it disconnects the client.
 //
 // This requires a text that can be split into statements unambiguously, is complete and signals no client, and a
 // statement whose name the pooler manages. Otherwise SessionSettings restores the parameters after the query.
@@ -23,6 +24,8 @@ class StartupResets : Component<Batch, InternalRequests, RequestRelay> {
 
   void bind(Client& client, std::string_view portal, const Traces* traces);
   Step execute(Client& client, MessageCursor& cursor);
+  // Whether the server is executing the statements that follow a DISCARD ALL.
+  static bool restores_after_discard(const Server& server);
 
   // For a restore after the query: removes the parameters that the current role might not be allowed to set, and
   // returns a statement that sets those among them that were reset. Empty if there are none.

@@ -7,6 +7,7 @@ import pytest
 
 from harness import wire
 from harness.pooler import Pooler, open_folder, running_postgres
+from harness.waiting import wait_until
 from harness.wire import Failed, Wire
 
 DELAY_SECONDS = 0.6
@@ -81,30 +82,53 @@ def test_startup_parameters_return_despite_a_short_default_timeout(postgres, poo
         assert show(client, timeout, "search_path", "role") == ["10s", "a", "low"]
 
 
-def test_startup_parameters_return_after_an_error_behind_discard_all(postgres, pooler):
-    postgres.sql("alter role ann set lock_timeout = 200")
+def extended(sql):
+    return wire.parse("", sql) + wire.bind("") + wire.execute()
+
+
+@pytest.mark.parametrize("form", [wire.query, lambda sql: extended(sql) + wire.SYNC], ids=["simple", "extended"])
+def test_no_write_follows_a_failed_restore_after_discard_all(postgres, pooler, form):
+    postgres.sql("alter role ann set lock_timeout = 400")
     with Wire(pooler.start(pool_mode="transaction").port, "ann", search_path="a,b", role="low") as client:
-        client.sql("discard all")
-        with blocked_restore(postgres), pytest.raises(Failed, match="lock timeout"):
-            client.sql("discard all")
-        assert show(client, "search_path", "role") == ["a,b", "low"]
+        client.rows(form("discard all"))
+        with blocked_restore(postgres), pytest.raises(Failed, match="lock timeout") as error:
+            client.rows(form("discard all"), form("insert into t values (1)"))
+        assert error.value.sqlstate == "08007"
+    with Wire(postgres.port) as direct:
+        wait_until("the backend has exited", 20, lambda: direct.value("select count(*) from pg_stat_activity where usename = 'ann'") == "0")
+        assert direct.value("select count(*) from public.t") == "0"
 
 
-def test_a_request_that_overtakes_a_canceled_restore_ends_the_connection(postgres, pooler):
+def test_another_error_after_discard_all_changes_no_setting(postgres, pooler):
+    for port in (postgres.port, pooler.start(pool_mode="transaction").port):
+        with Wire(port, "ann", role="low", **{"app.tenant": "42"}) as client:
+            with pytest.raises(Failed, match="division by zero"):
+                client.rows(*map(extended, ["discard all", "begin", "set app.tenant = ''", "set role none", "commit", "select 1/0"]), wire.SYNC)
+            assert show(client, "app.tenant", "role") == ["", "none"]
+
+
+@pytest.mark.parametrize("mode, command", [("session", "reset all"), ("transaction", "do $$ begin execute 'reset ' || 'all'; end $$")])
+def test_the_next_request_waits_for_a_repeated_restore(postgres, pooler, mode, command):
     postgres.sql("alter role ann set statement_timeout = 400")
-    with Wire(pooler.start(pool_mode="session").port, "ann", search_path="a") as client:
-        client.sql("reset all")
-        with blocked_restore(postgres):
-            client.send(wire.query("reset all"))
+    with Wire(pooler.start(pool_mode=mode).port, "ann", search_path="a") as client, Wire(pooler.port, "ann") as other:
+        client.sql(command)
+
+        def warm_up():
+            if mode == "transaction":
+                other.sql(command)
+                assert show(client, "search_path") == ["a"]
+
+        with blocked_restore(postgres, warm_up):
+            client.send(wire.query(command))
             client.until("C")
             client.send(wire.query("show search_path"))
-            with pytest.raises(Failed, match="could not be restored") as error:
-                client.finish()
-        assert error.value.sqlstate == "08007"
+            client.finish()
+            assert client.rows() == [("a",)]
 
 
-def test_a_role_that_cannot_be_restored_ends_the_connection(postgres, pooler):
-    with Wire(pooler.start(pool_mode="session").port, "ann", role="low") as client:
+@pytest.mark.parametrize("mode", ["session", "transaction"])
+def test_a_role_that_cannot_be_restored_ends_the_connection(postgres, pooler, mode):
+    with Wire(pooler.start(pool_mode=mode).port, "ann", role="low") as client:
         assert show(client, "role") == ["low"]
         postgres.sql("revoke low from ann")
         with pytest.raises(Failed, match="permission denied to set role") as error:
