@@ -140,7 +140,8 @@ std::unique_ptr<spdlog::formatter> line_format() {
   return std::make_unique<spdlog::pattern_formatter>("%v");
 }
 
-std::shared_ptr<spdlog::sinks::sink> stderr_sink() {
+// Called once: it takes a global lock, which the log thread holds while standard error is blocked.
+std::shared_ptr<spdlog::sinks::sink> new_stderr_sink() {
   auto sink = std::make_shared<spdlog::sinks::stderr_sink_mt>();
   sink->set_formatter(line_format());
   return sink;
@@ -163,11 +164,12 @@ struct Writer {
   std::atomic<uint64_t> dropped{0};
   // Numbers of the newest line that waits or waited, and of the newest one that was written: all before it were, or were dropped.
   std::atomic<uint64_t> newest{0}, written{0};
+  const std::shared_ptr<spdlog::sinks::sink> stderr_sink = new_stderr_sink();
 
   std::mutex mutex;  // of everything below
   std::condition_variable work, drained;
   std::deque<Line> waiting;
-  std::shared_ptr<const Output> output = std::make_shared<Output>(Output{{stderr_sink()}, {}, {}, false});
+  std::shared_ptr<const Output> output = std::make_shared<Output>(Output{{stderr_sink}, {}, {}, false});
   size_t most_waiting = 1024;
   bool background = false;
   bool has_thread = false;
@@ -236,7 +238,7 @@ struct Writer {
 
 Result<void> init(const Options& options) {
   Sinks sinks;
-  if (options.to_stderr) sinks.push_back(stderr_sink());
+  if (options.to_stderr) sinks.push_back(Writer::get().stderr_sink);
   if (!options.dir.empty()) {
     try {
       std::filesystem::create_directories(options.dir);

@@ -2,6 +2,7 @@
 import contextlib
 import os
 import select
+import signal
 import time
 
 import pytest
@@ -97,3 +98,18 @@ def test_the_pooler_exits_while_its_log_is_blocked(piped):
     log.fill()
     refuse(pooler, "absent")
     pooler.quit()
+
+
+def test_a_reload_completes_while_standard_error_is_blocked():
+    with open_folder() as directory, contextlib.closing(Pipe(f"{directory}/pooler.log")) as log:
+        pooler = Pooler(directory, {}, users='"admin" ""\n', admin_users="admin")
+        assert pooler.log == log.path
+        try:
+            with Wire(pooler.start().port, "admin", "pgbouncer") as admin:
+                log.fill()
+                for _ in range(2):
+                    admin.sql("RELOAD")
+            pooler.send(signal.SIGQUIT)
+            assert pooler.ended() == 0
+        finally:
+            pooler.stop()
