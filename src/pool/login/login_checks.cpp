@@ -77,7 +77,7 @@ LoginQuery LoginChecks::new_query(const Pool& pool) const {
 void LoginChecks::probe(Server& server) {
   server.login_query = std::make_unique<LoginQuery>(new_query(*server.pool));
   use<InternalQueries>().start(server, InternalQuery::login,
-                               server.login_query->sql() + server.login_query->start_sql());
+                               std::string(kReadCommitted) + server.login_query->sql() + server.login_query->start_sql());
 }
 
 // The startup parameters are applied to the state in which the server began: a value such as DateStyle = 'ISO' takes
@@ -96,7 +96,7 @@ void LoginChecks::start(Server& server, const Session& session) {
       ParameterSpace::may_fail(*initial, *query.wanted))
     sql = settings_sql(space, server, server.parameters, initial) + sql + startup_sql(server, session.greeting.packet);
   if (server.client != nullptr) want_input(*server.client, false);
-  use<InternalQueries>().start(server, InternalQuery::login, sql);
+  use<InternalQueries>().start(server, InternalQuery::login, sql.insert(0, kReadCommitted));
 }
 
 void LoginChecks::check_before_first_statement(Server& server) {

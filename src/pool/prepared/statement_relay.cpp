@@ -138,7 +138,7 @@ void StatementRelay::prepare_again(Server& server, const StatementRef& statement
     names += names;
     names.back() = current.back() = ']';
     InternalRequests::open_portal(server, messages,
-                                  "SELECT pg_catalog.set_config(n,v,true) FROM ROWS FROM (pg_catalog.unnest(ARRAY[" +
+                                  "SELECT pg_catalog.set_config(n,v,true) IS NULL FROM ROWS FROM (pg_catalog.unnest(ARRAY[" +
                                       names + "),pg_catalog.unnest(ARRAY[" + earlier + current + ")) s(n,v)");
     InternalRequests::execute_portal(server, messages, kParserSettings.size());
   }

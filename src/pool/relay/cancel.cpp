@@ -102,6 +102,7 @@ void CancelRequests::cancel(const wire::CancelKey& key, bool ask_others, Client*
     return none(kSent);
   }
   if (client.server == nullptr || client.server->internal_query != InternalQuery::none || client.server->requests.empty()) return none(kIdle);
+  if (client.server->ours.restoring) return none(kIdle);  // its statement has ended, and no other has been sent
   cancel_server(*client.server, requester);
 }
 

@@ -4,6 +4,7 @@
 #include <array>
 
 #include "model/published_settings.h"
+#include "pool/relay/internal_queries.h"
 
 namespace pgdba::pool {
 
@@ -121,7 +122,8 @@ RouteState reader_route(const ClusterState& state) {
 }
 
 std::string_view verify_question() {
-  static const std::string text = "SELECT pg_catalog.pg_is_in_recovery(), (SELECT system_identifier FROM pg_catalog.pg_control_system()), " +
+  static const std::string text = std::string(kReadCommitted) +
+                                  "SELECT pg_catalog.pg_is_in_recovery(), (SELECT system_identifier FROM pg_catalog.pg_control_system()), " +
                                   model::published_setting("pgdba.term") + ", " + model::published_setting("pgdba.ha_config") +
                                   " OPERATOR(pg_catalog.~~) '% gate=closed %', " + model::published_setting("pgdba.starts");
   return text;

@@ -92,7 +92,7 @@ void ReplicaReads::ask(Server& server, bool after_pause) {
   want_input(*server.client, false);
   const bool on_primary = measures && !Environment::route(Route::primary).standby;
   use<InternalQueries>().start(server, InternalQuery::position,
-                               std::string(on_primary ? kPrimaryPosition : kReplicaPosition) +
+                               std::string(kReadCommitted).append(on_primary ? kPrimaryPosition : kReplicaPosition) +
                                    (after_pause ? " FROM pg_catalog.pg_sleep(0.01)" : ""));
 }
 

@@ -70,13 +70,14 @@ bool is_spelled_as_by_set(std::string_view list) {
   return (plain || first == "\"$user\"") && (comma == list.npos || is_spelled_as_by_set(list.substr(comma + 2)));
 }
 
-// Lists are set by set_config() where possible, which keeps their spelling.
+// Lists are set by set_config() where possible, which keeps their spelling. Its result is not returned, because the client
+// encoding may be unable to represent it.
 void append_setting(std::string& sql, const Setting& setting, bool functions) {
   if (is_plain(setting.name) && (!is_list(setting.name) || !functions)) {
     sql += "SET " + quoted_name(setting.name) + "=" + (is_list(setting.name) ? list_elements(setting.value) : string_literal(setting.value)) + ';';
     return;
   }
-  sql += "SELECT pg_catalog.set_config(" + string_literal(setting.name) + ',' + string_literal(setting.value) + ",false);";
+  sql += "SELECT pg_catalog.set_config(" + string_literal(setting.name) + ',' + string_literal(setting.value) + ",false) IS NULL;";
 }
 
 // A list that the server has reported, in the client encoding.
@@ -84,7 +85,7 @@ void append_reported_list(std::string& sql, const Setting& setting, std::string_
   if (is_plain(setting.value) || !functions) return append_setting(sql, setting, functions);
   sql += "SELECT pg_catalog.set_config(" + string_literal(setting.name) + ",pg_catalog.convert_from(pg_catalog.decode('";
   for (const char c : setting.value) sql += fmt::format("{:02x}", static_cast<unsigned char>(c));
-  sql += "','hex')," + string_literal(encoding) + "),false);";
+  sql += "','hex')," + string_literal(encoding) + "),false) IS NULL;";
 }
 
 // The session's user and role go back before anything is changed, and are set behind it: who may not change a setting may
@@ -190,7 +191,7 @@ const std::shared_ptr<const ParserSettings>& ParameterSpace::parser_settings(con
 std::string set_statement(const Setting& setting, bool local, bool functions, bool quotes_all) {
   const bool list = is_list(setting.name);
   if (functions && (!is_plain(setting.name) || (list && (quotes_all || !is_spelled_as_by_set(setting.value)))))
-    return fmt::format("SELECT pg_catalog.set_config({},{},{})", string_literal(setting.name), string_literal(setting.value), local);
+    return fmt::format("SELECT pg_catalog.set_config({},{},{}) IS NULL", string_literal(setting.name), string_literal(setting.value), local);
   return (local ? "SET LOCAL " : "SET ") + quoted_name(setting.name) + '=' + (list ? list_elements(setting.value) : string_literal(setting.value));
 }
 
@@ -353,19 +354,20 @@ std::string ParameterSpace::set_query(const Parameters& from, const Parameters& 
   return sql;
 }
 
-std::string ParameterSpace::restore_query(const ParameterSet& requested, const ParameterSet& now, bool functions) const {
+std::string ParameterSpace::restore_query(const ParameterSet& requested, const ParameterSet& now, bool functions,
+                                          std::string_view initial_role) const {
   std::string rows;
   const auto add = [&](std::string_view name, std::string_view value) {
     if (!functions) return append_setting(rows, {std::string(name), std::string(value)}, false);
     rows += (rows.empty() ? "(" : ",(") + string_literal(name) + ',' + string_literal(value);
-    rows += name == kRole ? ",'none')" : name.find('.') != name.npos ? ",'')" : ",NULL)";  // what is left of one that is not listed
+    rows += name == kRole ? ',' + string_literal(initial_role) + ')' : name.find('.') != name.npos ? ",'')" : ",NULL)";  // what is left of one that is not listed
   };
   for (size_t i = 0; i < names_.size(); ++i) {
     if (requested.values[i] && now.values[i] && requested.values[i] != now.values[i]) add(lower(names_[i]), *requested.values[i]);
   }
   for (const Setting& setting : requested.own) add(setting.name, setting.value);
   if (rows.empty() || !functions) return rows;
-  return "SELECT pg_catalog.set_config(n,v,false) FROM (VALUES " + rows +
+  return "SELECT pg_catalog.set_config(n,v,false) IS NULL FROM (VALUES " + rows +
          ") w(n,v,unset) LEFT JOIN pg_catalog.pg_show_all_settings() ON pg_catalog.lower(name COLLATE pg_catalog.\"C\") OPERATOR(pg_catalog.=) n "
          "WHERE COALESCE(source OPERATOR(pg_catalog.<>) 'session',"
          "unset IS NOT NULL AND pg_catalog.current_setting(n,true) OPERATOR(pg_catalog.=) unset)";

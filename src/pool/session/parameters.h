@@ -79,7 +79,8 @@ class ParameterSpace {
   // `default_role`: RESET ROLE returns to a role that may lack the privileges of the login.
   [[nodiscard]] std::string set_query(const Parameters& from, const Parameters& to, bool functions = true, bool default_role = false) const;
   // The statement that sets those of `requested` again that a RESET has taken back to the server's own values; empty when it cannot have.
-  [[nodiscard]] std::string restore_query(const ParameterSet& requested, const ParameterSet& now, bool functions = true) const;
+  [[nodiscard]] std::string restore_query(const ParameterSet& requested, const ParameterSet& now, bool functions = true,
+                                          std::string_view initial_role = "none") const;
   [[nodiscard]] const std::shared_ptr<const ParserSettings>& parser_settings(const ParameterSet& set) const;
   // Whether a server may refuse that although another one has taken it, or what runs under `from` may break it off: then its
   // answer is waited for.

@@ -13,6 +13,7 @@ namespace {
 
 constexpr std::array<std::string_view, 2> kTimeouts{"statement_timeout", "lock_timeout"};
 constexpr int kMaxFailures = 10;
+constexpr int kAttemptMillis = 1000;
 
 }  // namespace
 
@@ -32,16 +33,16 @@ std::string RestoreAttempts::next_query(const ParameterSpace& space, const Param
   if (!canceled_ || ++failures_ == kMaxFailures) return {};
   error_.reset();
   shown_.clear();
-  return last_step_.empty() ? without_timeouts(space, now) : last_step_;
+  return last_step_.empty() ? with_own_timeouts(space, now) : last_step_;
 }
 
-std::string RestoreAttempts::without_timeouts(const ParameterSpace& space, const ParameterSet& now) const {
+std::string RestoreAttempts::with_own_timeouts(const ParameterSpace& space, const ParameterSet& now) const {
   std::string sql;
   for (const std::string_view name : kTimeouts)
-    sql += fmt::format("SHOW {0};SET LOCAL {0} TO DEFAULT;SHOW {0};SET LOCAL {0}=0;", name);
+    sql += fmt::format("SHOW {0};SET LOCAL {0} TO DEFAULT;SHOW {0};SET LOCAL {0}={1};", name, kAttemptMillis);
   ParameterSet others = requested_;
   std::erase_if(others.own, [](const Setting& each) { return std::ranges::count(kTimeouts, each.name) != 0; });
-  return sql + prefix_ + space.restore_query(others, now, functions_);
+  return sql + prefix_ + space.restore_query(others, now, functions_, initial_role_);
 }
 
 std::string RestoreAttempts::restore_timeouts() const {

@@ -1,7 +1,7 @@
 // Repeats the query that restores a client's startup parameters when it has been canceled.
 //
 // The first attempt runs under the session's timeouts, because overriding one would hide whether it has been reset.
-// Further attempts disable them, and take a timeout to be reset if it has its default value.
+// Further attempts replace them, and take a timeout to be reset if it has its default value.
 #pragma once
 
 #include <optional>
@@ -16,8 +16,11 @@ namespace pgdba::pool {
 class RestoreAttempts {
  public:
   // `prefix` consists of statements that precede the restore of `requested`.
-  RestoreAttempts(std::string prefix, ParameterSet requested, bool functions)
-      : prefix_(std::move(prefix)), requested_(std::move(requested)), functions_(functions) {}
+  RestoreAttempts(std::string prefix, ParameterSet requested, bool functions, std::string initial_role)
+      : prefix_(std::move(prefix)),
+        requested_(std::move(requested)),
+        functions_(functions),
+        initial_role_(std::move(initial_role)) {}
 
   void read_row(std::string_view body);
   void read_error(std::string_view body);
@@ -27,12 +30,13 @@ class RestoreAttempts {
   std::string next_query(const ParameterSpace& space, const ParameterSet& now);
 
  private:
-  [[nodiscard]] std::string without_timeouts(const ParameterSpace& space, const ParameterSet& now) const;
+  [[nodiscard]] std::string with_own_timeouts(const ParameterSpace& space, const ParameterSet& now) const;
   [[nodiscard]] std::string restore_timeouts() const;
 
   std::string prefix_;
   ParameterSet requested_;
   bool functions_;
+  std::string initial_role_;
   int failures_ = 0;
   bool canceled_ = false;
   std::optional<std::string> error_;

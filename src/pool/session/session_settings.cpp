@@ -31,7 +31,11 @@ std::string differences(const std::vector<std::string>& names, const ParameterSe
   return text;
 }
 
-// By a function, or in session mode. PostgreSQL does not show whether an empty custom parameter or the role "none"
+std::string initial_role(const Server& server) {
+  return server.start ? server.start->role : "none";
+}
+
+// By a function, or in session mode. PostgreSQL does not show whether an empty custom parameter or the initial role
 // results from RESET or from SET, and a value that the client has removed must not return.
 bool may_be_reset_unseen(const Server& server, std::string_view name) {
   if (server.client->session.tracking == Tracking::off) return true;
@@ -39,7 +43,7 @@ bool may_be_reset_unseen(const Server& server, std::string_view name) {
   if ((seen.kinds & trace::function) == 0 || !server.pool->access.setting_functions) return false;
   if (!is_identity(name)) return name.find('.') == std::string_view::npos;
   const std::string* before = find_setting(server.parameters->own, name);
-  return before != nullptr && *before != "none" && std::ranges::count(seen.settings, name) == 0;
+  return before != nullptr && *before != initial_role(server) && std::ranges::count(seen.settings, name) == 0;
 }
 
 }  // namespace
@@ -159,15 +163,16 @@ bool SessionSettings::restore_startup(Server& server) {
   }
   const bool functions = server.pool->access.setting_functions;
   std::string prefix = StartupResets::take_privileged(server, requested.own);
-  const std::string sql = parameters_.restore_query(requested, *client.session.parameters, functions);
+  const std::string sql = parameters_.restore_query(requested, *client.session.parameters, functions, initial_role(server));
   if (prefix.empty() && sql.empty()) return false;
   if (server.transaction.status() == 'I' &&
       (server.left.hinders_queries || std::ranges::any_of(server.parameters->own, affects_plans, &Setting::name)))
     prefix.insert(0, "SET LOCAL jit_expressions=off;");
+  if (server.transaction.status() == 'I') prefix.insert(0, kReadCommitted);
   send_restore(server, prefix + sql);
   server.requests.push(Request::query);
   server.naming.own_unnamed = false;
-  server.ours.restoring = std::make_unique<RestoreAttempts>(std::move(prefix), std::move(requested), functions);
+  server.ours.restoring = std::make_unique<RestoreAttempts>(std::move(prefix), std::move(requested), functions, initial_role(server));
   ++server.ours.hidden;
   return true;
 }

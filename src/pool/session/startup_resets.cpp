@@ -28,7 +28,7 @@ std::string privileged_statement(const std::vector<Setting>& settings, const std
     values += string_literal(setting.value) + ',';
   }
   return "SELECT pg_catalog.set_config(n,v,n OPERATOR(pg_catalog.=) ANY('{session_authorization,role}')) "
-         "FROM ROWS FROM (pg_catalog.unnest(ARRAY[" +
+         "IS NULL FROM ROWS FROM (pg_catalog.unnest(ARRAY[" +
          names + "'session_authorization','role']),pg_catalog.unnest(ARRAY[" + values +
          "pg_catalog.current_setting('session_authorization'),pg_catalog.current_setting('role')])) s(n,v) "
          "WHERE (n OPERATOR(pg_catalog.<>) 'session_authorization' OR v OPERATOR(pg_catalog.<>) SESSION_USER)";
@@ -63,7 +63,7 @@ void append_hidden(Server& server, std::string& messages, const std::vector<std:
 // DISCARD ALL commits at once. In a transaction of their own, the statements survive a later error in the pipeline, and
 // an error among them makes the client's next statements fail.
 void append_after_discard(Server& server, std::string& messages, std::vector<std::string> statements) {
-  statements.insert(statements.begin(), "BEGIN");
+  statements.insert(statements.begin(), "BEGIN ISOLATION LEVEL READ COMMITTED");
   statements.emplace_back("COMMIT");
   const Requests& requests = server.requests;
   std::erase_if(server.ours.after_discard, [&](RequestRange each) { return each.end <= requests.first_number(); });

@@ -1,5 +1,7 @@
 """A timeout canceled the query that restores startup parameters. A committed write was reported as failed, and the parameters stayed reset."""
 import contextlib
+import socket
+import struct
 import threading
 
 import psycopg
@@ -134,3 +136,21 @@ def test_a_role_that_cannot_be_restored_ends_the_connection(postgres, pooler, mo
         with pytest.raises(Failed, match="permission denied to set role") as error:
             client.sql("discard all")
         assert error.value.sqlstate == "08007"
+
+
+def test_a_blocked_restore_has_a_time_limit_and_keeps_no_cancel_request_waiting(postgres, pooler):
+    postgres.sql("alter role ann set statement_timeout = 400")
+    with Wire(pooler.start(pool_mode="session").port, "ann", seconds=30, search_path="a") as client:
+        with psycopg.connect(host=postgres.folder, port=postgres.port, user="postgres") as direct:
+            direct.execute("alter function pg_catalog.set_config cost 1")
+            direct.commit()
+            client.sql("show search_path")
+            direct.execute("lock pg_proc")
+            client.send(wire.query("reset all"))
+            client.until("C")
+            with socket.create_connection(("127.0.0.1", pooler.port), 5) as requester:
+                requester.sendall(struct.pack("!ii", 16, wire.CANCEL) + client.key)
+                assert requester.recv(1) == b""
+            with pytest.raises(Failed, match="timeout") as error:
+                client.finish()
+            assert error.value.sqlstate == "08007"

@@ -13,6 +13,7 @@
 #include <string>
 #include <string_view>
 
+#include "pool/relay/internal_queries.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
@@ -192,6 +193,7 @@ class FakePostgres {
   void query(std::string_view text) {
     implicit_ = true;
     statements_.erase("");
+    if (text.starts_with(kReadCommitted)) text.remove_prefix(kReadCommitted.size());
     if (text.starts_with("SELECT 's'") || text.starts_with("(SELECT '")) return asked(text);
     if (text.ends_with(';')) return put_right(text);
     if (text.starts_with("SELECT pg_catalog.set_config(n,v")) {  // what a RESET has taken of a startup packet's

@@ -85,7 +85,7 @@ TEST(PoolParameters, a_reported_list_keeps_its_elements) {
   ParameterSpace space({"search_path"});
   const size_t path = *space.index_of("search_path");
   EXPECT_EQ(space.set_query(space.with(space.empty(), path, "public"), space.with(space.empty(), path, "a, b")),
-            "SELECT pg_catalog.set_config(E'search_path',E'a, b',false);");
+            "SELECT pg_catalog.set_config(E'search_path',E'a, b',false) IS NULL;");
 }
 
 // The RESET was refused under the role, and the next client's INSERT ran without triggers.
