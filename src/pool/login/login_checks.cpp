@@ -208,7 +208,7 @@ void LoginChecks::probe_answered(Server& server, const LoginQuery& query) {
   }
   server.start = std::make_unique<SessionStart>();
   query.read_start(*server.start);
-  server.left.hinders_queries = query.has_planner_default();
+  server.left.hinders_queries = query.has_planner_default() || query.has_serializable_default();
   server.start->quotes_all = query.has_default("quote_all_identifiers");
   const Database& database = *server.pool->database;
   const size_t cluster = database.route == Route::fixed ? std::hash<std::string>{}(server.address) : 0;

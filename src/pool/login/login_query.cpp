@@ -139,6 +139,12 @@ bool LoginQuery::has_planner_default() const {
          });
 }
 
+bool LoginQuery::has_serializable_default() const {
+  return std::ranges::any_of(rows_, [](const auto& row) {
+    return lower(decode_hex(row[default_settings])).find("isolation=serializable") != std::string::npos;
+  });
+}
+
 // Each row is a record with an array of settings, in which values are spelled as in ALTER ROLE.
 bool LoginQuery::has_short_default_timeout() const {
   const auto is_short_timeout = [](std::string_view setting) {

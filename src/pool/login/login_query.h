@@ -78,6 +78,7 @@ class LoginQuery {
   [[nodiscard]] bool may_call_setting_functions() const;
   [[nodiscard]] bool has_default(std::string_view name) const;
   [[nodiscard]] bool has_planner_default() const;
+  [[nodiscard]] bool has_serializable_default() const;
   [[nodiscard]] bool has_short_default_timeout() const;
   [[nodiscard]] uint32_t role() const;  // its OID; 0: not known
   void read_start(SessionStart& start) const;

@@ -8,10 +8,6 @@
 
 namespace pgdba::pool {
 
-// Precedes a query that may run under the role's default isolation level. A serializable transaction fails on a
-// standby, and a deferrable one waits for other transactions.
-inline constexpr std::string_view kReadCommitted = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED;";
-
 class InternalQueries : Component<Assignment, CatalogReader, Closer, ConnectFailures, LoginChecks, RecoveryDriver,
                                   RelayOutput, ReplicaReads, ResponseRelay, ServerKind, ServerVerifier, SessionSettings,
                                   SessionTracker, UnixSocketSwitch> {

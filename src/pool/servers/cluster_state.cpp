@@ -4,7 +4,7 @@
 #include <array>
 
 #include "model/published_settings.h"
-#include "pool/relay/internal_queries.h"
+#include "pool/session/parameters.h"
 
 namespace pgdba::pool {
 

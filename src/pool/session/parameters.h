@@ -101,6 +101,10 @@ class ParameterSpace {
 std::string string_literal(std::string_view value);
 std::string hex_expression(const std::string& text_expression);  // of its bytes in the server encoding
 std::string decode_hex(std::string_view digits);
+// Precedes a query that may run under the role's default isolation level. A serializable transaction fails on a
+// standby, and a deferrable one waits for other transactions.
+inline constexpr std::string_view kReadCommitted = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED;";
+
 bool is_plain(std::string_view value);  // printable ASCII
 
 // One statement. It is a SET, which takes no snapshot, unless only set_config() keeps the spelling.

@@ -64,7 +64,7 @@ std::string become_locally(const std::string& user) {
 
 // Each setting gives two rows with one column: its value and its default.
 std::string override_settings(bool transaction_timeout) {
-  std::string sql;
+  std::string sql(kReadCommitted);
   for (const auto& [name, value] : std::span(kOverrides).first(transaction_timeout ? 3 : 2))
     sql += fmt::format("SHOW {0};SET LOCAL {0} TO DEFAULT;SHOW {0};SET LOCAL {0}={1};", name, value);
   return sql;

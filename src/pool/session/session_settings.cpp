@@ -31,11 +31,15 @@ std::string differences(const std::vector<std::string>& names, const ParameterSe
   return text;
 }
 
-std::string initial_role(const Server& server) {
-  return server.start ? server.start->role : "none";
+// The role that indicates a RESET. Where texts are read, only a function can reset it unseen, and it is more likely to
+// select the login's default role on purpose. The name was read in the default client encoding.
+std::string role_after_reset(const Server& server) {
+  const SessionStart* start = server.start.get();
+  if (start == nullptr || server.client->session.tracking != Tracking::off) return "none";
+  return is_plain(start->role) || start->parameters.values[0] == "UTF8" ? start->role : "none";
 }
 
-// By a function, or in session mode. PostgreSQL does not show whether an empty custom parameter or the initial role
+// By a function, or in session mode. PostgreSQL does not show whether an empty custom parameter or the role "none"
 // results from RESET or from SET, and a value that the client has removed must not return.
 bool may_be_reset_unseen(const Server& server, std::string_view name) {
   if (server.client->session.tracking == Tracking::off) return true;
@@ -43,7 +47,7 @@ bool may_be_reset_unseen(const Server& server, std::string_view name) {
   if ((seen.kinds & trace::function) == 0 || !server.pool->access.setting_functions) return false;
   if (!is_identity(name)) return name.find('.') == std::string_view::npos;
   const std::string* before = find_setting(server.parameters->own, name);
-  return before != nullptr && *before != initial_role(server) && std::ranges::count(seen.settings, name) == 0;
+  return before != nullptr && *before != "none" && std::ranges::count(seen.settings, name) == 0;
 }
 
 }  // namespace
@@ -62,6 +66,7 @@ bool SessionSettings::fit_settings(Server& server, Client& client) {
   if (sql.empty()) return false;
   if (host_.logs_debug()) [[unlikely]]
     log_changes(server, client);
+  if (sql.find("SELECT ") != std::string::npos) sql.insert(0, kReadCommitted);
   // A timeout is retried on another connection, which would have the same default.
   const bool short_default = server.start && server.start->short_timeout;
   if (short_default) sql.insert(0, "SET LOCAL statement_timeout=0;");
@@ -163,7 +168,7 @@ bool SessionSettings::restore_startup(Server& server) {
   }
   const bool functions = server.pool->access.setting_functions;
   std::string prefix = StartupResets::take_privileged(server, requested.own);
-  const std::string sql = parameters_.restore_query(requested, *client.session.parameters, functions, initial_role(server));
+  const std::string sql = parameters_.restore_query(requested, *client.session.parameters, functions, role_after_reset(server));
   if (prefix.empty() && sql.empty()) return false;
   if (server.transaction.status() == 'I' &&
       (server.left.hinders_queries || std::ranges::any_of(server.parameters->own, affects_plans, &Setting::name)))
@@ -172,7 +177,7 @@ bool SessionSettings::restore_startup(Server& server) {
   send_restore(server, prefix + sql);
   server.requests.push(Request::query);
   server.naming.own_unnamed = false;
-  server.ours.restoring = std::make_unique<RestoreAttempts>(std::move(prefix), std::move(requested), functions, initial_role(server));
+  server.ours.restoring = std::make_unique<RestoreAttempts>(std::move(prefix), std::move(requested), functions, role_after_reset(server));
   ++server.ours.hidden;
   return true;
 }

@@ -49,6 +49,15 @@ def test_a_reset_returns_to_the_startup_role(postgres, mode, command):
                 assert client.value("select current_user") == "ann"
 
 
+def test_a_function_can_select_the_default_role(postgres):
+    postgres.sql("alter role ann set role = other")
+    with direct_and_pooled_ports(postgres, "transaction") as ports:
+        for port in ports:
+            with Wire(port, "ann", role="low") as client:
+                client.sql("do $$ begin execute 'set ro' || 'le other'; end $$")
+                assert client.value("select current_user") == "other"
+
+
 @MODES
 @pytest.mark.parametrize("command", ["discard all", "reset all"])
 def test_a_value_outside_the_client_encoding_is_restored(postgres, mode, command):
@@ -73,17 +82,31 @@ def test_a_deferrable_default_delays_no_internal_query(postgres, mode):
                 assert client.value("select current_setting('transaction_isolation')") == "read committed"
 
 
-def test_a_serializable_default_can_be_overridden_on_a_standby(program):
-    with running_postgres() as standby:
-        standby.sql(f"{ROLES}; alter role ann set default_transaction_isolation = serializable")
-        standby.sql("checkpoint")
-        standby.stop()
-        pathlib.Path(standby.data, "standby.signal").touch()
-        standby.start()
-        for mode in ("session", "transaction"):
-            with direct_and_pooled_ports(standby, mode) as ports:
-                for port in ports:
-                    with Wire(port, "ann", search_path="a,b", default_transaction_isolation="repeatable read") as client:
-                        assert client.value("select pg_is_in_recovery()") == "t"
-                        client.sql("discard all")
-                        assert client.value("select current_setting('transaction_isolation')") == "repeatable read"
+@pytest.fixture(scope="module")
+def standby(program):
+    with running_postgres() as postgres:
+        postgres.sql(f"{ROLES}; alter role ann set default_transaction_isolation = serializable")
+        postgres.sql("checkpoint")
+        postgres.stop()
+        pathlib.Path(postgres.data, "standby.signal").touch()
+        yield postgres.start()
+
+
+@MODES
+def test_a_serializable_default_can_be_overridden_on_a_standby(standby, mode):
+    with direct_and_pooled_ports(standby, mode) as ports:
+        for port in ports:
+            with Wire(port, "ann", search_path="a,b", default_transaction_isolation="repeatable read") as client:
+                assert client.value("select pg_is_in_recovery()") == "t"
+                client.sql("discard all")
+                assert client.value("select current_setting('transaction_isolation')") == "repeatable read"
+
+
+def test_clients_with_different_isolation_levels_share_a_standby_connection(standby):
+    with direct_and_pooled_ports(standby, "transaction") as ports:
+        for port in ports:
+            with Wire(port, "ann") as plain, Wire(port, "ann", search_path="a,b", default_transaction_isolation="repeatable read") as other:
+                for number in range(3):
+                    plain.sql(f"begin isolation level repeatable read; do $$ begin execute 'set app.n = {number}'; end $$; commit")
+                    assert other.value("select current_setting('search_path')") == "a,b"
+                    assert plain.value("show app.n") == str(number)

@@ -13,7 +13,7 @@
 #include <string>
 #include <string_view>
 
-#include "pool/relay/internal_queries.h"
+#include "pool/session/parameters.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"

@@ -21,7 +21,7 @@ TEST(PoolSession, is_the_clients_own) {
        1: D(b1) C(SELECT 1) Z(I)
        > b: D(b1) C(SELECT 1) Z(I)
        a: Q(select 1)
-       > 1: Q(SELECT pg_catalog.set_config(E'search_path',E'x, y',false) IS NULL;) Q(select 1)
+       > 1: Q(SET TRANSACTION ISOLATION LEVEL READ COMMITTED;SELECT pg_catalog.set_config(E'search_path',E'x, y',false) IS NULL;) Q(select 1)
        1: T D(z) C(SELECT 1) Z(I) D(a1) C(SELECT 1) Z(I)
        > a: D(a1) C(SELECT 1) Z(I)
        a: Q(select 1)
@@ -248,7 +248,7 @@ TEST(PoolSession, is_the_clients_own) {
       {"what the startup packet wants", R"x(
        c! in statement_timeout=5s options=-csearch_path=q
        c: Q(select 3)
-       > 1: Q(SELECT pg_catalog.set_config(E'search_path',E'q',false) IS NULL;SET "statement_timeout"=E'5s';)
+       > 1: Q(SET TRANSACTION ISOLATION LEVEL READ COMMITTED;SELECT pg_catalog.set_config(E'search_path',E'q',false) IS NULL;SET "statement_timeout"=E'5s';)
        1: C(SET) D(x) C(SELECT) Z(I)
        > 1: Q(select 3)
        1: D(c1) C(SELECT 1) Z(I)
