@@ -41,7 +41,11 @@ Done up(Context& context, const UpOptions& options) {
 
 Done down(Context& context, const DownOptions& options) {
   const auto deployment = find_deployment(context, options.target);
-  return deployment ? (*deployment)->down(context, options) : forget_unmade(context, options, deployment.error());
+  if (deployment) return (*deployment)->down(context, options);
+  const std::string& name = options.target.name;
+  if (options.purge && !problem_with_name(name) && has_unfinished_restore(default_root(name)))
+    return purge_unfinished_restore(context, default_root(name));
+  return forget_unmade(context, options, deployment.error());
 }
 
 Outcome<std::vector<ClusterListing>> list_clusters(const Context& context) {

@@ -21,8 +21,7 @@ Outcome<void> place_new_cluster(const Context& context, UpOptions& cluster) {
 }
 
 tl::unexpected<Failure> name_is_taken(const std::string& name) {
-  return give_up(Exit::refused, fmt::format("cluster {} already exists", name),
-                 fmt::format("pgdba restore … --as OTHER   or   pgdba down --name {} --purge", name));
+  return give_up(Exit::refused, fmt::format("cluster {} already exists", name), "the same command with another --as");
 }
 
 void say_last_transaction(Progress& progress, const std::optional<WallTime>& time) {

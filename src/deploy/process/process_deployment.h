@@ -33,5 +33,7 @@ class ProcessDeployment final : public LocalDeployment {
 Done up_processes(Context& context, const UpOptions& options);
 // `down --purge` of a registered cluster without files. In any other case it returns `not_found`.
 Done forget_unmade(Context& context, const DownOptions& options, const Failure& not_found);
+bool has_unfinished_restore(const std::string& root);
+Done purge_unfinished_restore(Context& context, const std::string& root);
 
 }  // namespace pgdba::deploy

@@ -1,8 +1,9 @@
 // pgBackRest restores the files into the first node's directory. A temporary server replays the WAL to the recovery
 // target and sets the new cluster's passwords. The result is a stopped server, which `up` adopts like any other
 // (docs/existing-server.md). Until then there is no cluster.json, so a killed restore leaves no cluster, and the next
-// restore removes its files. The other nodes fetch the same backup themselves (backup/job_origin.cpp).
+// restore or `down --purge` removes its files. The other nodes fetch the backup themselves (backup/job_origin.cpp).
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <ranges>
 
@@ -22,10 +23,10 @@ namespace {
 constexpr const char* kRestoreWork = "/restore";
 
 // A killed restore leaves only its directory, not a cluster.
-void remove_leftover(const std::string& root, const std::string& work) {
-  if (!os::exists(work + "/pgbackrest.conf") || os::exists(cluster_file_path(root))) return;
+void remove_leftover(const std::string& root) {
+  if (!has_unfinished_restore(root)) return;
   auto lock = os::FileLock::take(root + "/lock", 1s);
-  if (!lock) return;
+  if (!lock || !has_unfinished_restore(root)) return;
   for (const std::string& name : os::list_folder(root)) {
     if (name != "lock") backup::remove_restored_tree(root + "/" + name);
   }
@@ -64,7 +65,7 @@ Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   {
     const os::ActAs act(request.identity);
     if (os::exists(cluster_file_path(*root))) return name_is_taken(wanted.name);
-    if (!context.progress.dry_run()) remove_leftover(*root, *root + kRestoreWork);
+    if (!context.progress.dry_run()) remove_leftover(*root);
   }
   // As the caller: it reads the caller's list of clusters.
   auto made = plan_up(context, wanted, *root, request.identity);
@@ -127,6 +128,31 @@ Failure why_no_recovery(const Error& error, const backup::RecoveryTarget& target
 }
 
 }  // namespace
+
+bool has_unfinished_restore(const std::string& root) {
+  return os::exists(root + kRestoreWork + "/pgbackrest.conf") && !os::exists(cluster_file_path(root));
+}
+
+Done purge_unfinished_restore(Context& context, const std::string& root) {
+  const std::string what = "the files of an unfinished restore in " + root;
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would delete {}\n", what));
+    return Exit::done;
+  }
+  if (auto sure = context.progress.confirm(fmt::format("Delete {}?", what)); !sure) return tl::unexpected(sure.error());
+  const auto owner = identity_at(root);
+  if (!owner) return tl::unexpected(owner.error());
+  {
+    const os::ActAs act(*owner);
+    remove_leftover(root);
+    if (std::ranges::any_of(os::list_folder(root), [](const std::string& name) { return name != "lock"; }))
+      return give_up(Exit::refused, "could not delete " + what, "the same command when no restore is running");
+    (void)os::remove_durably(root + "/lock");
+  }
+  (void)::rmdir(root.c_str());
+  context.progress.say("deleted " + what);
+  return Exit::done;
+}
 
 Outcome<backup::Restored> restore_as_processes(Context& context, RestoreRequest request) {
   Progress& progress = context.progress;

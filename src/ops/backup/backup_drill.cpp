@@ -45,6 +45,8 @@ Done backup_drill(Context& context, const BackupOptions& options) {
   site->action->before = site->action->look_again(2s);
   if (auto noted = site->run_on_all(note); !noted)
     context.progress.warn("could not record this restore test for `status`: " + noted.error().text);
+  else if (!note["ok"].is_null())
+    site->wait_for_new_status("drill");
   if (!done && done.error().exit == Exit::failed && done.error().next.empty())
     done.error().next =
         fmt::format("pgdba backup{} --full   takes a backup that does not depend on older ones", site->flag());

@@ -31,6 +31,7 @@ Done backup_now(Context& context, const BackupOptions& options) {
   if (const wire::JsonValue& damage = (*done)["damage"]; !damage.is_null())
     progress.warn(fmt::format("{0} has damaged pages (see backup {1}): pgdba cluster reinit {0}{2}",
                               damage.text("member"), damage.text("label"), site->flag()));
+  site->wait_for_new_status("newest_backup");
   return Exit::done;
 }
 

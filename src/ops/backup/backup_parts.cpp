@@ -8,6 +8,7 @@
 #include "backup/key_access.h"
 #include "base/text.h"
 #include "deploy/common/secrets.h"
+#include "deploy/wait.h"
 #include "os/files.h"
 
 namespace pgdba::ops {
@@ -17,6 +18,13 @@ namespace {
 constexpr int kLeaders = 3;  // so many may fail while one job is done
 constexpr Duration kNextLeader = 30s;
 constexpr Duration kQuietTooLong = 10s;
+constexpr Duration kStatusDelay = 10s;
+
+wire::JsonValue leader_backup_status(const Sight& status) {
+  const MemberSight* leader = status.leader_sight();
+  if (leader == nullptr || !leader->status || !leader->status->pgdba) return {};
+  return wire::parse_json_value(leader->status->pgdba->backup).value_or(wire::JsonValue());
+}
 
 Outcome<wire::JsonValue> call_jobs(const BackupSite& site, const MemberSight& member, const std::string& id,
                                    const wire::JsonValue& order) {
@@ -151,6 +159,17 @@ const MemberSight& BackupSite::any_member() const {
   const Sight& status = action->before;
   const auto found = std::ranges::find(status.members, client::best_endpoint(status), &MemberSight::endpoint);
   return found != status.members.end() ? *found : status.members.front();
+}
+
+void BackupSite::wait_for_new_status(std::string_view field) const {
+  const wire::JsonValue earlier = leader_backup_status(action->before)[field];
+  const Progress& progress = action->context.progress;
+  deploy::Wait wait(action->context.loop.after(kStatusDelay), 100ms);
+  do {
+    const wire::JsonValue status = leader_backup_status(action->look_again(1s));
+    if (!status[field].is_null() && status[field] != earlier) return;
+  } while (wait.more(progress, "the leader is updating the backup status", 2s));
+  progress.warn("`status` and `doctor` do not show this result yet");
 }
 
 Outcome<void> BackupSite::read_config() {

@@ -50,6 +50,8 @@ struct BackupSite {
   // Begins again on the next leader if this one stops leading.
   [[nodiscard]] Outcome<wire::JsonValue> run_on_leader(const wire::JsonValue& order) const;
   [[nodiscard]] const MemberSight& any_member() const;  // the leader if it answers
+  // The leader reads the repository in the background. Waits until this field of its status differs from `before`.
+  void wait_for_new_status(std::string_view field) const;
 
   Outcome<void> read_config();
   [[nodiscard]] Outcome<void> patch_config(const wire::JsonValue& patch) const;

@@ -10,7 +10,7 @@ namespace {
 
 void say_how_to_fetch(const Progress& progress, const std::string& cluster) {
   progress.say(
-      fmt::format("To export one table: (eval \"$(pgdba env --name {0})\"; pg_dump -t TABLE postgres) > "
+      fmt::format("To export one table: sh -c 'eval \"$(pgdba env --name {0})\"; pg_dump -t TABLE DATABASE' > "
                   "table.sql\nWhen you are done: pgdba down --name {0} --purge",
                   cluster));
 }

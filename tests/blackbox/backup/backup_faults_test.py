@@ -127,7 +127,9 @@ def test_drill_finds_an_index_that_lacks_a_row_and_restore_a_broken_wal_file(mak
     for statement in ("create table known (id int primary key)", ready.format("false"), "insert into known values (1)", ready.format("true")):
         cluster.primary().sql(statement)
     enable(cluster)
+    assert "backup: none" not in cluster.run("status", code=None).out
     assert "known_pkey" in backup(cluster, "drill", code=1).err
+    assert "restore test: FAILED" in cluster.run("status", code=None).out
 
     # PostgreSQL takes a broken WAL file for the archive's end.
     newest = pathlib.Path(max(glob.glob(f"{cluster.base}/repository/archive/*/*/*/*.zst")))
@@ -256,3 +258,21 @@ def test_three_servers(servers, folder):
         nodes.write(server)
     assert db1.psql("select count(*) from t").out.strip() == "4"
     db1.pgdba("backup", "drill", seconds=200)
+
+
+def test_down_deletes_the_files_of_an_interrupted_restore(make_cluster):
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    enable(cluster)
+    running = cluster.popen("restore", "--to", "latest", "--as", "scratch", start_new_session=True)
+    try:
+        directory = next(match[1] for line in running.stderr if (match := re.search(r"as the new cluster scratch in (\S+)", line)))
+        wait_until("the restore has begun", 60, lambda: os.path.exists(f"{directory}/restore/pgbackrest.conf"), every=0.001)
+        running.send_signal(signal.SIGSTOP)
+        assert "when no restore is running" in cluster.run("down", "--name", "scratch", "--purge", "--yes", code=3).err
+    finally:
+        os.killpg(running.pid, signal.SIGKILL)
+        running.communicate()
+    cluster.run("down", "--name", "scratch", "--purge", code=3)
+    cluster.run("down", "--name", "scratch", "--purge", "--yes")
+    assert not os.path.exists(directory)
