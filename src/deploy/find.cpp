@@ -127,7 +127,8 @@ Opened find_deployment(const Context& context, const TargetOptions& options) {
     if (!os::exists(cluster_file_path(default_root(UpOptions().name)))) {
       return give_up(
           Exit::usage, "no cluster is registered",
-          "pgdba up   (creates one on this machine)   or   pgdba cluster connect --name N --patroni-url URL");
+          "pgdba up   (creates one on this machine)   or   sudo pgdba node create --cluster NAME   (on the first of "
+          "several servers)   or   pgdba cluster connect --name N --patroni-url URL");
     }
     name = UpOptions().name;
   }

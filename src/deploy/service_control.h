@@ -28,6 +28,8 @@ class ServiceControl {
   [[nodiscard]] virtual bool is_frozen(const std::string& name) const = 0;
   // Whether `start` without a target applies to it.
   [[nodiscard]] virtual bool needs_start(const std::string& name) const { return is_down(name); }
+  // A warning if stopping these services takes the other servers out of service; otherwise empty.
+  [[nodiscard]] virtual std::string warning_for_stop(const std::vector<std::string>& /*names*/) const { return {}; }
   // Verifies the effect, and returns a description of it.
   virtual Outcome<std::string> act(Verb verb, const std::string& name) = 0;
   [[nodiscard]] virtual double ttl_s() const = 0;

@@ -215,6 +215,8 @@ Done Action::run() {
     progress.say(options_.verb == deploy::Verb::thaw ? "nothing is frozen" : "everything is already running");
     return Exit::done;
   }
+  const std::string warning = options_.verb == deploy::Verb::stop ? services_.warning_for_stop(*names) : "";
+  if (!warning.empty()) progress.warn(warning);
   if (progress.dry_run()) {
     progress.plan(fmt::format("would {} {}\n", deploy::infinitive(options_.verb), join(*names, ", ")));
     return Exit::done;
@@ -226,7 +228,7 @@ Done Action::run() {
     if (!is_local_member(member.name)) return member.status.has_value();
     return std::ranges::count(*names, member.name) == 0 && !is_down(member.name) && !is_frozen(member.name);
   });
-  bool watches = hits_leader && others_stay && options_.wait;
+  bool watches = hits_leader && others_stay && options_.wait && warning.empty();
   // The probe is a client of the pooler.
   const bool measures = watches && std::ranges::count(*names, services_.resolve("pooler").value_or("")) == 0;
   const auto probe = measures && !before_.standby_cluster() ? deployment_.start_write_probe() : nullptr;

@@ -55,10 +55,10 @@ std::vector<std::string> own_addresses(bool all = false) {
 
 }  // namespace
 
-Outcome<void> need_root(std::string_view command) {
+Outcome<void> need_root() {
   if (::getuid() == 0) return {};
   return give_up(Exit::usage, "only root can manage the files and services of this server",
-                 fmt::format("sudo pgdba node {}", command));
+                 "the same command with sudo");
 }
 
 Outcome<NodeFile> find_node(const NodeOptions& options) {

@@ -14,7 +14,7 @@
 
 namespace pgdba::deploy {
 
-Outcome<void> need_root(std::string_view command);
+Outcome<void> need_root();
 // The cluster that this server belongs to.
 Outcome<NodeFile> find_node(const NodeOptions& options);
 // The cluster's members by the addresses that this server knows, with the authority and the password for changes.

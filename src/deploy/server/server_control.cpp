@@ -6,6 +6,7 @@
 
 #include "base/text.h"
 #include "deploy/common/programs.h"
+#include "deploy/server/etcd/etcd_check.h"
 #include "deploy/server/server_deployment.h"
 #include "deploy/server/setup/setup.h"
 #include "deploy/wait.h"
@@ -21,9 +22,14 @@ constexpr int kMaxEarlyExits = 2;
 
 class ServerServices : public ServiceControl {
  public:
-  ServerServices(const ServerDeployment& deployment, const NodeFile& node, os::Identity owner, Verb verb,
-                 Duration timeout)
-      : deployment_(deployment), node_(node), owner_(std::move(owner)), verb_(verb), timeout_(timeout) {}
+  ServerServices(Context& context, const ServerDeployment& deployment, const NodeFile& node, os::Identity owner,
+                 Verb verb, Duration timeout)
+      : context_(context),
+        deployment_(deployment),
+        node_(node),
+        owner_(std::move(owner)),
+        verb_(verb),
+        timeout_(timeout) {}
 
   // etcd starts first and stops last, because the agent needs it for the switchover.
   std::vector<std::string> names() const override {
@@ -39,6 +45,17 @@ class ServerServices : public ServiceControl {
   bool is_down(const std::string& name) const override { return main_pid(name).value_or(0) == 0; }
   bool is_frozen(const std::string&) const override { return false; }
   double ttl_s() const override { return 10; }
+
+  std::string warning_for_stop(const std::vector<std::string>& names) const override {
+    if (std::ranges::count(names, "etcd") == 0 || node_.servers.size() == 1) return {};
+    const EtcdQuorum quorum = check_etcd_quorum(context_, node_, 1s);
+    const auto self = std::ranges::find(quorum.members, node_.self.name, &EtcdQuorum::Member::name);
+    if (quorum.failures_tolerated != 0 || self == quorum.members.end() || !self->voter || !self->healthy()) return {};
+    return fmt::format(
+        "etcd has no quorum without {}, so the cluster can stop accepting writes; to restore the quorum: sudo pgdba "
+        "node start --cluster {}",
+        node_.self.name, node_.cluster);
+  }
 
   Outcome<std::string> act(Verb verb, const std::string& name) override {
     const bool start = verb == Verb::start;
@@ -88,6 +105,7 @@ class ServerServices : public ServiceControl {
                                : stop_services(node_, service, owner_, timeout_);
   }
 
+  Context& context_;
   const ServerDeployment& deployment_;
   const NodeFile& node_;
   os::Identity owner_;
@@ -116,7 +134,8 @@ Outcome<std::string> ServerDeployment::resolve_service(const std::string& name, 
                  fmt::format("sudo pgdba {0}{1} {2}   (on {2})", command, target().flag(), name));
 }
 
-Outcome<std::unique_ptr<ServiceControl>> ServerDeployment::control(Context&, Verb verb, double timeout_s) const {
+Outcome<std::unique_ptr<ServiceControl>> ServerDeployment::control(Context& context, Verb verb,
+                                                                   double timeout_s) const {
   if (verb != Verb::stop && verb != Verb::start)
     return give_up(
         Exit::refused,
@@ -126,7 +145,7 @@ Outcome<std::unique_ptr<ServiceControl>> ServerDeployment::control(Context&, Ver
     return give_up(Exit::refused, "only root can manage the services of this server", "the same command with sudo");
   const auto user = owner();
   if (!user) return tl::unexpected(user.error());
-  return std::make_unique<ServerServices>(*this, node_, *user, verb, from_seconds(timeout_s));
+  return std::make_unique<ServerServices>(context, *this, node_, *user, verb, from_seconds(timeout_s));
 }
 
 }  // namespace pgdba::deploy

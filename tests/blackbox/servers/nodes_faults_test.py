@@ -119,3 +119,23 @@ def test_node_stop_stops_the_services_of_this_server(servers):
         assert db1.command("ss", "-Hltn").out == ""
     db1.pgdba("node", "start", seconds=120)
     assert db1.psql("select id from t").out == "42\n"
+
+
+def test_node_stop_warns_before_it_ends_the_quorum(servers):
+    _, db1, db2, db3 = three(servers)
+    assert "quorum" not in db3.pgdba("node", "stop", seconds=120).err
+    warning = "etcd has no quorum without db1"
+    assert warning in db1.pgdba("node", "stop", "--dry-run").err
+    output = db1.pgdba("node", "stop", seconds=120).err
+    assert warning in output and "is now the leader" not in output
+    db1.pgdba("node", "start", seconds=120)
+    assert db2.psql("select count(*) from t").out == "0\n"
+
+
+def test_the_last_server_names_the_commands_that_remove_its_cluster(servers):
+    (db1,) = servers(1)
+    create(db1)
+    assert "sudo pgdba node stop --cluster prod && sudo pgdba node reset --cluster prod" in db1.pgdba("node", "leave", "--yes", code=3).err
+    db1.pgdba("node", "stop", "--cluster", "prod", seconds=120)
+    db1.pgdba("node", "reset", "--cluster", "prod", "--yes")
+    assert "sudo pgdba node create" in db1.pgdba("status", code=2).err

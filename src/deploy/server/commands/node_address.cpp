@@ -97,7 +97,7 @@ Outcome<void> apply_address(Context& context, const AddressChange& change, const
 }  // namespace
 
 Done node_set_address(Context& context, const NodeOptions& options) {
-  if (auto root = need_root("set-address"); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return tl::unexpected(root.error());
   const auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
   if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());

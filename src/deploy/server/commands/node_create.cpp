@@ -146,7 +146,7 @@ Outcome<std::string> create_first_server(Context& context, const NodeOptions& op
   if (auto problem = problem_with_name(options.cluster))
     return give_up(Exit::usage, fmt::format("--cluster {} {}", options.cluster, *problem),
                    "sudo pgdba node create --cluster prod");
-  if (auto root = need_root("create --cluster " + options.cluster); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return tl::unexpected(root.error());
   auto node = plan_node(options, options.cluster);
   if (!node) return tl::unexpected(node.error());
   if (auto known = check_known_pg_version(node->pg_major); !known) return tl::unexpected(as_failure(known.error()));
@@ -208,7 +208,7 @@ Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
   if (options.token.empty() && options.cluster.empty())
     return give_up(Exit::usage, "--cluster is required", "sudo pgdba node create --cluster prod");
   if (options.token.empty()) return create_first_server(context, options, nullptr);
-  if (auto root = need_root("create --standby-of TOKEN"); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return tl::unexpected(root.error());
   const auto token = read_token(context, options.token);
   if (!token)
     return give_up(token.error().exit, token.error().text, "sudo pgdba node token --standby   on the first site");
@@ -219,7 +219,7 @@ Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
 }
 
 Outcome<std::string> node_token(Context& context, const NodeOptions& options) {
-  if (auto root = need_root("token"); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return tl::unexpected(root.error());
   auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
   if (!node->self.authority) {

@@ -214,7 +214,7 @@ Outcome<Token> read_token(const Context& context, const std::string& text) {
 }
 
 Done node_join(Context& context, const NodeOptions& options) {
-  if (auto root = need_root("join TOKEN"); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return tl::unexpected(root.error());
   auto token = read_token(context, options.token);
   if (!token) return tl::unexpected(token.error());
   select_cluster(context, token->cluster);

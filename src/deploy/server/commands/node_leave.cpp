@@ -230,7 +230,7 @@ Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& 
 }  // namespace
 
 Done node_leave(Context& context, const NodeOptions& options) {
-  if (auto root = need_root("leave"); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return tl::unexpected(root.error());
   auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
   if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
@@ -257,7 +257,9 @@ Done node_leave(Context& context, const NodeOptions& options) {
   if (leaving->has_data() && std::ranges::count_if(node->servers, &Server::has_data) == 1)
     return give_up(Exit::refused,
                    fmt::format("{} is the last server of {} and holds the only copy of the data", name, node->cluster),
-                   "pgdba node --help");
+                   fmt::format("sudo pgdba node stop --cluster {0} && sudo pgdba node reset --cluster {0}   (on {1}; "
+                               "removes the cluster and keeps its files)",
+                               node->cluster, name));
   const Server server = *leaving;
   const auto timeout = from_seconds(options.timeout_s);
   auto done = name == node->self.name ? leave_here(context, *node, *identity, server, timeout)

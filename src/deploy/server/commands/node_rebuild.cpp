@@ -123,7 +123,7 @@ Outcome<void> wait_for_members(Context& context, const NodeFile& node, const std
 }  // namespace
 
 Done node_rebuild_etcd(Context& context, const NodeOptions& options) {
-  if (auto root = need_root("rebuild-etcd"); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return tl::unexpected(root.error());
   auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
   if (!node->self.etcd)

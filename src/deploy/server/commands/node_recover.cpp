@@ -103,7 +103,7 @@ Outcome<void> lead_alone(Context& context, const NodeFile& node, BootTime deadli
 }  // namespace
 
 Outcome<std::string> node_recover(Context& context, const NodeOptions& options) {
-  if (auto root = need_root("recover"); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return tl::unexpected(root.error());
   auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
   if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());

@@ -131,7 +131,7 @@ Done separate_server(Context& context, const NodeFile& node, const os::Identity&
 }  // namespace
 
 Done node_reset(Context& context, const NodeOptions& options) {
-  if (auto root = need_root("reset"); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return tl::unexpected(root.error());
   const auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
   const auto owner = os::choose_identity(node->directory());

@@ -131,7 +131,7 @@ Done verify_services(Context& context, NodeFile node, const os::Identity& owner,
 }
 
 Done node_start(Context& context, const NodeOptions& options) {
-  if (auto root = need_root("start"); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return tl::unexpected(root.error());
   const auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
   if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());

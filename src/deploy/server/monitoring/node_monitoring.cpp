@@ -153,8 +153,7 @@ Outcome<ScrapeConfig> scrape_config(const NodeOptions& options) {
 Done set_monitoring(Context& context, const NodeOptions& options, bool enabled, std::optional<ScrapeConfig>& config) {
   auto node = find_monitored_node(options);
   if (!node) return tl::unexpected(node.error());
-  if (auto root = need_root(enabled ? "monitoring enable" : "monitoring disable"); !root)
-    return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return tl::unexpected(root.error());
   if (!node->self.has_data())
     return give_up(Exit::refused, "only a data server can change the monitoring setting",
                    "the same command on a data server");
