@@ -5,6 +5,7 @@
 #include "pool/relay/batch.h"
 #include "pool/relay/output.h"
 #include "pool/relay/relay_text.h"
+#include "pool/session/parameters.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 
@@ -17,6 +18,12 @@ void InternalRequests::append_query(std::string_view sql) {
   wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + sql.size() + 1));
   use<Batch>().own(sql);
   *use<Batch>().own(1) = '\0';
+}
+
+void InternalRequests::append_hidden_query(Server& server, std::string_view sql) {
+  const bool overrides = server.left.hinders_queries && server.transaction.status() == 'I';
+  append_query(std::string(overrides ? kReadCommitted : "").append(sql));
+  ++server.ours.hidden;
 }
 
 void InternalRequests::append_parse(std::string_view sql) {

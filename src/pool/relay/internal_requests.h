@@ -12,6 +12,7 @@ class InternalRequests : Component<Batch, RelayOutput> {
  public:
   using Component::Component;
   void append_query(std::string_view sql);
+  void append_hidden_query(Server& server, std::string_view sql);  // the client sees no response except an error
   void append_parse(std::string_view sql);
   void append_flush();
   void append_sync(Server& server);  // the client receives its ReadyForQuery

@@ -66,8 +66,7 @@ void SequenceValues::discard(Server& server) {
   if (server.transaction.status() == 'E') server.ours.discards = true;  // as one that has failed
   if (server.transaction.status() == 'E' || server.pass != 0 || server.requests.skipping()) return;
   server.left.stranger = server.left.drawn = server.naming.own_unnamed = false;
-  use<InternalRequests>().append_query("DISCARD SEQUENCES");
-  ++server.ours.hidden;
+  use<InternalRequests>().append_hidden_query(server, "DISCARD SEQUENCES");
 }
 
 }  // namespace pgdba::pool

@@ -92,8 +92,7 @@ void SessionSettings::discard_plans(Server& server) {
   server.left.foreign_plans = false;
   server.left.function_plans = 0;
   server.statements.invalidate();
-  use<InternalRequests>().append_query("DISCARD PLANS");
-  ++server.ours.hidden;
+  use<InternalRequests>().append_hidden_query(server, "DISCARD PLANS");
 }
 
 // In PgBouncer's words: what a server is told to SET for its next client, and what it makes of it.

@@ -86,6 +86,7 @@ def test_a_deferrable_default_delays_no_internal_query(postgres, mode):
 def standby(program):
     with running_postgres() as postgres:
         postgres.sql(f"{ROLES}; alter role ann set default_transaction_isolation = serializable")
+        postgres.sql("create function public.day() returns text language plpgsql as $$ begin return date '01/02/2020' - date '2020-01-01'; end $$")
         postgres.sql("checkpoint")
         postgres.stop()
         pathlib.Path(postgres.data, "standby.signal").touch()
@@ -110,3 +111,13 @@ def test_clients_with_different_isolation_levels_share_a_standby_connection(stan
                     plain.sql(f"begin isolation level repeatable read; do $$ begin execute 'set app.n = {number}'; end $$; commit")
                     assert other.value("select current_setting('search_path')") == "a,b"
                     assert plain.value("show app.n") == str(number)
+
+
+def test_function_plans_are_discarded_on_a_standby(standby):
+    with direct_and_pooled_ports(standby, "transaction") as ports:
+        for port in ports:
+            with Wire(port, "ann", DateStyle="ISO, MDY") as american, Wire(port, "ann", DateStyle="ISO, DMY") as european:
+                for client, days in [(american, "1"), (european, "31")] * 2:
+                    client.sql("begin isolation level repeatable read")
+                    assert client.value("select public.day()") == days
+                    client.sql("commit")
