@@ -135,7 +135,8 @@ def test_node_stop_warns_before_it_ends_the_quorum(servers):
 def test_the_last_server_names_the_commands_that_remove_its_cluster(servers):
     (db1,) = servers(1)
     create(db1)
-    assert "sudo pgdba node stop --cluster prod && sudo pgdba node reset --cluster prod" in db1.pgdba("node", "leave", "--yes", code=3).err
+    commands = f"sudo {PROGRAM} node stop --cluster prod && sudo {PROGRAM} node reset --cluster prod"
+    assert commands in db1.pgdba("node", "leave", "--yes", code=3).err
     db1.pgdba("node", "stop", "--cluster", "prod", seconds=120)
     db1.pgdba("node", "reset", "--cluster", "prod", "--yes")
-    assert "sudo pgdba node create" in db1.pgdba("status", code=2).err
+    assert f"sudo {PROGRAM} node create" in db1.pgdba("status", code=2).err
