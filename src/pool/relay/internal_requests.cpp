@@ -21,7 +21,8 @@ void InternalRequests::append_query(std::string_view sql) {
 }
 
 void InternalRequests::append_hidden_query(Server& server, std::string_view sql) {
-  const bool overrides = server.left.hinders_queries && server.transaction.status() == 'I';
+  const bool begins_transaction = server.transaction.status() == 'I' && server.requests.clean();
+  const bool overrides = server.left.hinders_queries && begins_transaction;
   append_query(std::string(overrides ? kReadCommitted : "").append(sql));
   ++server.ours.hidden;
 }

@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 from harness.pooler import Pooler, open_folder, running_postgres
-from harness.wire import Wire
+from harness.wire import Wire, bind, execute, parse, query
 
 MODES = pytest.mark.parametrize("mode", ["session", "transaction"])
 ROLES = "create role low; create role other; create role ann login in role low, other; create table t (id int)"
@@ -80,6 +80,16 @@ def test_a_deferrable_default_delays_no_internal_query(postgres, mode):
             with Wire(port, "ann", search_path="a,b", default_transaction_isolation="read committed") as client:
                 client.sql("discard all")
                 assert client.value("select current_setting('transaction_isolation')") == "read committed"
+
+
+def test_lastval_can_follow_an_unfinished_pipeline_under_a_serializable_default(postgres):
+    postgres.sql("create sequence s; grant usage on s to ann; alter role ann set default_transaction_isolation = serializable")
+    with direct_and_pooled_ports(postgres, "transaction") as ports:
+        for port in ports:
+            with Wire(port, "ann") as first, Wire(port, "ann") as second:
+                first.sql("select nextval('s')")
+                rows = second.rows(parse("", "select true"), bind(""), execute(), query("select nextval('s') = lastval()"))
+                assert rows == [("t",), ("t",)]
 
 
 @pytest.fixture(scope="module")
