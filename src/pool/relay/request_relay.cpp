@@ -287,7 +287,9 @@ bool RequestRelay::suspect_query(Client& client, std::string_view text, Traces t
       server.naming.forgets = true;
       if (waits_for_names(client)) return false;
     }
-    if (server.left.stranger) use<SequenceValues>().discard(server);
+    // An internal Query would commit the implicit transaction of a pipeline that has had no Sync.
+    const bool would_commit = server.transaction.status() == 'I' && server.requests.unsynced();
+    if (server.left.stranger && !would_commit) use<SequenceValues>().discard(server);
   }
   const bool calls = (traces.kinds & (trace::function | trace::settings)) == trace::function && client.session.tracking != Tracking::text;
   const std::optional<References> references = calls ? references_of(text, quoting_of(parameters_, server)) : std::nullopt;

@@ -94,6 +94,8 @@ STORIES = {
     "lastval behind a select": story(DRAW, *by("b", "select 1", "select lastval()")),
     "lastval behind a begin": story(DRAW, ("b", [query("begin"), query("select lastval()")])),
     "lastval in a pipeline": story(DRAW, ("b", [parse("", "begin"), bind(""), execute(), parse("", "select lastval()"), *run("")])),
+    "lastval before a pipeline's Sync": story(DRAW, ("b", [parse("", "set work_mem = 77"), bind(""), execute(), query("select 1/0, lastval()")]),
+                                              ("b", show("work_mem"))),
     "lastval in a failed transaction": story(DRAW, *by("b", "begin", "select 1/0", "select lastval()", "rollback", "select lastval()")),
     "lastval of who has asked before": story(("b", "select lastval()"), DRAW, *by("b", "insert into plain values (1)", "select lastval()")),
     "first lastval where another has asked": story(DRAW, ("a", "select lastval() > 0"), *by("b", "insert into plain values (1)", "select lastval()")),
