@@ -22,14 +22,19 @@ namespace {
 
 constexpr const char* kRestoreWork = "/restore";
 
-// A killed restore leaves only its directory, not a cluster.
+bool is_restored_entry(const std::string& name) {
+  return name != "lock" && "/" + name != kRestoreWork;
+}
+
+// A killed restore leaves only its directory, not a cluster. The work directory identifies it, and is removed last.
 void remove_leftover(const std::string& root) {
   if (!has_unfinished_restore(root)) return;
   auto lock = os::FileLock::take(root + "/lock", 1s);
   if (!lock || !has_unfinished_restore(root)) return;
   for (const std::string& name : os::list_folder(root)) {
-    if (name != "lock") backup::remove_restored_tree(root + "/" + name);
+    if (is_restored_entry(name)) backup::remove_restored_tree(root + "/" + name);
   }
+  if (std::ranges::none_of(os::list_folder(root), is_restored_entry)) backup::remove_restored_tree(root + kRestoreWork);
 }
 
 // With --repo, the original cluster is not identified, and can be any of them.
@@ -130,7 +135,8 @@ Failure why_no_recovery(const Error& error, const backup::RecoveryTarget& target
 }  // namespace
 
 bool has_unfinished_restore(const std::string& root) {
-  return os::exists(root + kRestoreWork + "/pgbackrest.conf") && !os::exists(cluster_file_path(root));
+  const std::string settings = os::read_file(root + kRestoreWork + "/pgbackrest.conf").value_or("");
+  return settings.starts_with("# Written by pgdba") && !os::exists(cluster_file_path(root));
 }
 
 Done purge_unfinished_restore(Context& context, const std::string& root) {
@@ -146,7 +152,8 @@ Done purge_unfinished_restore(Context& context, const std::string& root) {
     const os::ActAs act(*owner);
     remove_leftover(root);
     if (std::ranges::any_of(os::list_folder(root), [](const std::string& name) { return name != "lock"; }))
-      return give_up(Exit::refused, "could not delete " + what, "the same command when no restore is running");
+      return give_up(Exit::refused, "could not delete " + what,
+                     "the same command when no restore is running and the directory's owner may delete every file");
     (void)os::remove_durably(root + "/lock");
   }
   (void)::rmdir(root.c_str());

@@ -43,10 +43,14 @@ Done backup_drill(Context& context, const BackupOptions& options) {
   wire::JsonValue note = job("drilled");
   if (done || done.error().exit == Exit::failed) note.set("ok", done.has_value());
   site->action->before = site->action->look_again(2s);
+  const wire::JsonValue earlier = leader_backup_status(site->action->before)["drill"];
+  const auto shows_drill = [&](const wire::JsonValue& status) {
+    return status["drill"] != earlier && status["drill"]["ok"] == note["ok"];
+  };
   if (auto noted = site->run_on_all(note); !noted)
     context.progress.warn("could not record this restore test for `status`: " + noted.error().text);
   else if (!note["ok"].is_null())
-    site->wait_for_new_status("drill");
+    site->wait_for_status(shows_drill);
   if (!done && done.error().exit == Exit::failed && done.error().next.empty())
     done.error().next =
         fmt::format("pgdba backup{} --full   takes a backup that does not depend on older ones", site->flag());

@@ -22,6 +22,10 @@ Done backup_now(Context& context, const BackupOptions& options) {
   const backup::Backup& made = catalog.stanza.backups.back();
   const std::string source = done->text("read_from");
   options.on_backup({site->name(), site->flag(), site->plan->repo, source, made, seconds});
+  site->wait_for_status([&](const wire::JsonValue& status) {
+    if (made.damaged) return status["damage"].text("label") == made.label;
+    return status.integer("newest_backup") >= wire::epoch_seconds(made.stop);
+  });
   if (made.damaged)
     return give_up(Exit::partly,
                    fmt::format("{} is damaged: {} has pages with invalid checksums, and no other member provided a "
@@ -31,7 +35,6 @@ Done backup_now(Context& context, const BackupOptions& options) {
   if (const wire::JsonValue& damage = (*done)["damage"]; !damage.is_null())
     progress.warn(fmt::format("{0} has damaged pages (see backup {1}): pgdba cluster reinit {0}{2}",
                               damage.text("member"), damage.text("label"), site->flag()));
-  site->wait_for_new_status("newest_backup");
   return Exit::done;
 }
 

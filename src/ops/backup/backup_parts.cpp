@@ -20,12 +20,6 @@ constexpr Duration kNextLeader = 30s;
 constexpr Duration kQuietTooLong = 10s;
 constexpr Duration kStatusDelay = 10s;
 
-wire::JsonValue leader_backup_status(const Sight& status) {
-  const MemberSight* leader = status.leader_sight();
-  if (leader == nullptr || !leader->status || !leader->status->pgdba) return {};
-  return wire::parse_json_value(leader->status->pgdba->backup).value_or(wire::JsonValue());
-}
-
 Outcome<wire::JsonValue> call_jobs(const BackupSite& site, const MemberSight& member, const std::string& id,
                                    const wire::JsonValue& order) {
   ClusterAction& action = *site.action;
@@ -161,13 +155,17 @@ const MemberSight& BackupSite::any_member() const {
   return found != status.members.end() ? *found : status.members.front();
 }
 
-void BackupSite::wait_for_new_status(std::string_view field) const {
-  const wire::JsonValue earlier = leader_backup_status(action->before)[field];
+wire::JsonValue leader_backup_status(const Sight& status) {
+  const MemberSight* leader = status.leader_sight();
+  if (leader == nullptr || !leader->status || !leader->status->pgdba) return {};
+  return wire::parse_json_value(leader->status->pgdba->backup).value_or(wire::JsonValue());
+}
+
+void BackupSite::wait_for_status(const std::function<bool(const wire::JsonValue&)>& shows_result) const {
   const Progress& progress = action->context.progress;
   deploy::Wait wait(action->context.loop.after(kStatusDelay), 100ms);
   do {
-    const wire::JsonValue status = leader_backup_status(action->look_again(1s));
-    if (!status[field].is_null() && status[field] != earlier) return;
+    if (shows_result(leader_backup_status(action->look_again(1s)))) return;
   } while (wait.more(progress, "the leader is updating the backup status", 2s));
   progress.warn("`status` and `doctor` do not show this result yet");
 }

@@ -2,6 +2,7 @@
 // processes, containers and servers.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -50,14 +51,16 @@ struct BackupSite {
   // Begins again on the next leader if this one stops leading.
   [[nodiscard]] Outcome<wire::JsonValue> run_on_leader(const wire::JsonValue& order) const;
   [[nodiscard]] const MemberSight& any_member() const;  // the leader if it answers
-  // The leader reads the repository in the background. Waits until this field of its status differs from `before`.
-  void wait_for_new_status(std::string_view field) const;
+  // The leader reads the repository in the background. Warns if its backup status does not follow in time.
+  void wait_for_status(const std::function<bool(const wire::JsonValue&)>& shows_result) const;
 
   Outcome<void> read_config();
   [[nodiscard]] Outcome<void> patch_config(const wire::JsonValue& patch) const;
   [[nodiscard]] Outcome<backup::Repository> repository() const;                        // with its keys
   [[nodiscard]] Outcome<void> detect_uri_style(backup::Repository& repository) const;  // unless it has one
 };
+
+wire::JsonValue leader_backup_status(const Sight& status);  // null if it is not known
 
 wire::JsonValue parameters_patch(wire::JsonValue parameters);
 // The plan, and the commands that go with it, beside other parameters.

@@ -1,6 +1,8 @@
 // `pgdba restore`: creates a new cluster beside the original, with the data as of a recovery target.
 #include <fmt/format.h>
 
+#include <cstdlib>
+
 #include "base/text.h"
 #include "ops/backup/restore_parts.h"
 
@@ -9,10 +11,11 @@ namespace pgdba::ops {
 namespace {
 
 void say_how_to_fetch(const Progress& progress, const std::string& cluster) {
+  // If `env` fails, pg_dump must not run: the environment may name the original cluster.
   progress.say(
-      fmt::format("To export one table: sh -c 'eval \"$(pgdba env --name {0})\"; pg_dump -t TABLE DATABASE' > "
-                  "table.sql\nWhen you are done: pgdba down --name {0} --purge",
-                  cluster));
+      fmt::format("To export one table: {1}sh -c 'e=$(pgdba env --name {0}) && eval \"$e\" && pg_dump -t TABLE "
+                  "DATABASE' > table.sql\nWhen you are done: {1}pgdba down --name {0} --purge",
+                  cluster, std::getenv("SUDO_USER") != nullptr ? "sudo " : ""));
 }
 
 Outcome<backup::Restored> fill_empty_cluster(Context& context, const deploy::UpOptions& cluster, const Origin& origin,

@@ -276,3 +276,25 @@ def test_down_deletes_the_files_of_an_interrupted_restore(make_cluster):
     cluster.run("down", "--name", "scratch", "--purge", code=3)
     cluster.run("down", "--name", "scratch", "--purge", "--yes")
     assert not os.path.exists(directory)
+
+    # The same file names do not make a directory the remains of a restore.
+    settings = pathlib.Path(directory, "restore/pgbackrest.conf")
+    settings.parent.mkdir(parents=True)
+    settings.write_text("[global]\n")
+    subprocess.run(["chown", "-R", f"--reference={cluster.primary().data}", directory], check=True)
+    assert "no cluster" in cluster.run("down", "--name", "scratch", "--purge", "--yes", code=2).err
+    cluster.run("restore", "--to", "latest", "--as", "scratch", code=3)
+    assert settings.exists()
+
+
+def test_the_export_command_stops_if_the_restored_cluster_is_missing(make_cluster):
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    enable(cluster)
+    try:
+        restored = cluster.run("restore", "--to", "latest", "--as", "export", seconds=200)
+    finally:
+        cluster.run("down", "--name", "export", "--purge", "--yes")
+    command = re.search(r"To export one table: (.*) > table.sql", restored.out + restored.err)[1]
+    done = subprocess.run(command.replace("pg_dump", "echo"), shell=True, env=cluster.environment(), capture_output=True, text=True, timeout=60)
+    assert (done.returncode, done.stdout) == (2, ""), done

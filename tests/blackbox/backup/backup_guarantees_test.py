@@ -29,8 +29,8 @@ def test_limits_overrides_queue_and_damage(make_cluster):
         file.seek(12000)
         file.write(b"garbage!")
     assert "is damaged" in backup(cluster, "--full", code=None).err
+    assert "is damaged" in cluster.run("status", code=None).out
     assert [one["label"] for one in listed(cluster)["backups"] if not one["damaged"]] == [first]
-    wait_status(cluster, "is damaged")
     assert "is damaged" in cluster.run("restore", "--to", "latest", "--dry-run", seconds=200).out
     assert "is damaged" not in cluster.run("restore", "--to", "latest", "--backup", first, "--dry-run", seconds=200).out
     with Restored(cluster, "--to", "latest") as restored:
