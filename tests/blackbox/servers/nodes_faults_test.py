@@ -137,6 +137,9 @@ def test_the_last_server_names_the_commands_that_remove_its_cluster(servers):
     create(db1)
     commands = f"sudo {PROGRAM} node stop --cluster prod && sudo {PROGRAM} node reset --cluster prod"
     assert commands in db1.pgdba("node", "leave", "--yes", code=3).err
+    refusal = db1.pgdba("node", "create", "--cluster", "other", code=3).err
+    assert "node leave --cluster prod" in refusal and "systemctl" not in refusal
     db1.pgdba("node", "stop", "--cluster", "prod", seconds=120)
-    db1.pgdba("node", "reset", "--cluster", "prod", "--yes")
+    reset = db1.pgdba("node", "reset", "--cluster", "prod", "--yes")
+    assert "join again" not in reset.out + reset.err
     assert f"sudo {PROGRAM} node create" in db1.pgdba("status", code=2).err

@@ -111,6 +111,23 @@ void check_protected_paths(const NodeFile& node, std::vector<std::string>& probl
   check(node.data_dir, "/srv");
 }
 
+void check_free_ports(const NodeFile& node, std::vector<std::string>& problems) {
+  const std::vector<std::string> others = clusters_here();
+  const size_t earlier_problems = problems.size();
+  for (const uint16_t port : ports_of_role(node.self.role)) {
+    if (can_listen(node.self.address, port) && can_listen("127.0.0.1", port)) continue;
+    std::string text = os::describe_holder(os::find_holder(port));
+    if (others.empty() && port == kPostgresPort)
+      text += fmt::format(" (the distribution's own server: sudo systemctl disable --now {})", postgres_unit(node));
+    if (others.empty() && port == kEtcdPort)
+      text += " (the distribution's own etcd: sudo systemctl disable --now etcd)";
+    problems.push_back(std::move(text));
+  }
+  if (others.empty() || problems.size() == earlier_problems) return;
+  problems.push_back(
+      fmt::format("this server belongs to cluster {0} (to remove it: sudo pgdba node leave --cluster {0})", others[0]));
+}
+
 }  // namespace
 
 bool in_protected_home(const std::string& path) {
@@ -134,14 +151,7 @@ Outcome<void> check_server(const NodeFile& node) {
   if (auto problem = node.data_dir.empty() ? std::nullopt : problem_with_data(node.data_dir))
     problems.push_back(*problem);
   check_protected_paths(node, problems);
-  for (uint16_t port : ports_of_role(node.self.role)) {
-    if (can_listen(node.self.address, port) && can_listen("127.0.0.1", port)) continue;
-    std::string text = os::describe_holder(os::find_holder(port));
-    if (port == kPostgresPort)
-      text += fmt::format(" (the distribution's own server: sudo systemctl disable --now {})", postgres_unit(node));
-    if (port == kEtcdPort) text += " (the distribution's own etcd: sudo systemctl disable --now etcd)";
-    problems.push_back(std::move(text));
-  }
+  check_free_ports(node, problems);
   if (auto good = check_locales({kLocale}, installed_locales()); !good && node.data_dir.empty() && node.self.has_data())
     problems.push_back(good.error().text);
   // Without it PostgreSQL before 15 collects no statistics, and so never vacuums.

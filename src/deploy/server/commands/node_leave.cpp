@@ -257,9 +257,9 @@ Done node_leave(Context& context, const NodeOptions& options) {
   if (leaving->has_data() && std::ranges::count_if(node->servers, &Server::has_data) == 1)
     return give_up(Exit::refused,
                    fmt::format("{} is the last server of {} and holds the only copy of the data", name, node->cluster),
-                   fmt::format("sudo pgdba node stop --cluster {0} && sudo pgdba node reset --cluster {0}   (on {1}; "
-                               "removes the cluster and keeps its files)",
-                               node->cluster, name));
+                   fmt::format("sudo pgdba node stop --cluster {0} && sudo pgdba node reset --cluster {0}   (on "
+                               "each server; removes the cluster and keeps its files)",
+                               node->cluster));
   const Server server = *leaving;
   const auto timeout = from_seconds(options.timeout_s);
   auto done = name == node->self.name ? leave_here(context, *node, *identity, server, timeout)

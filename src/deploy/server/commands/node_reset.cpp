@@ -166,6 +166,7 @@ Done node_reset(Context& context, const NodeOptions& options) {
                                node->cluster, state));
   context.progress.phase(fmt::format("this server no longer belongs to {}", node->cluster));
   if (!options.delete_data) context.progress.say(fmt::format("its files are in {}{} and {}", state, suffix, settings));
+  if (node->servers.size() == 1) return Exit::done;
   context.progress.say(
       fmt::format("to join again: sudo pgdba node token --cluster {}   (on a server of the cluster)", node->cluster));
   if (!has_address(node->self.address))
