@@ -76,8 +76,9 @@ LoginQuery LoginChecks::new_query(const Pool& pool) const {
 
 void LoginChecks::probe(Server& server) {
   server.login_query = std::make_unique<LoginQuery>(new_query(*server.pool));
-  use<InternalQueries>().start(server, InternalQuery::login,
-                               std::string(kReadCommitted) + server.login_query->sql() + server.login_query->start_sql());
+  use<InternalQueries>().start(
+      server, InternalQuery::login,
+      std::string(kReadCommitted) + server.login_query->sql() + server.login_query->start_sql());
 }
 
 // The startup parameters are applied to the state in which the server began: a value such as DateStyle = 'ISO' takes

@@ -26,9 +26,10 @@ bool UnixSocketSwitch::try_switch(Server& server) {
 }
 
 void UnixSocketSwitch::query_witness(Server& server) {
-  use<InternalQueries>().start(
-      server, InternalQuery::verify,
-      std::string(kReadCommitted) + "SELECT client_port FROM pg_catalog.pg_stat_get_activity(" + std::to_string(server.arrival.witness_pid) + ")");
+  use<InternalQueries>().start(server, InternalQuery::verify,
+                               std::string(kReadCommitted) +
+                                   "SELECT client_port FROM pg_catalog.pg_stat_get_activity(" +
+                                   std::to_string(server.arrival.witness_pid) + ")");
 }
 
 void UnixSocketSwitch::witness_answered(Server& server) {

@@ -137,9 +137,10 @@ void StatementRelay::prepare_again(Server& server, const StatementRef& statement
     }
     names += names;
     names.back() = current.back() = ']';
-    InternalRequests::open_portal(server, messages,
-                                  "SELECT pg_catalog.set_config(n,v,true) IS NULL FROM ROWS FROM (pg_catalog.unnest(ARRAY[" +
-                                      names + "),pg_catalog.unnest(ARRAY[" + earlier + current + ")) s(n,v)");
+    InternalRequests::open_portal(
+        server, messages,
+        "SELECT pg_catalog.set_config(n,v,true) IS NULL FROM ROWS FROM (pg_catalog.unnest(ARRAY[" + names +
+            "),pg_catalog.unnest(ARRAY[" + earlier + current + ")) s(n,v)");
     InternalRequests::execute_portal(server, messages, kParserSettings.size());
   }
   append_parse_body(messages, name, statement->body_to_prepare());

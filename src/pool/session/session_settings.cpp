@@ -167,7 +167,8 @@ bool SessionSettings::restore_startup(Server& server) {
   }
   const bool functions = server.pool->access.setting_functions;
   std::string prefix = StartupResets::take_privileged(server, requested.own);
-  const std::string sql = parameters_.restore_query(requested, *client.session.parameters, functions, role_after_reset(server));
+  const std::string sql =
+      parameters_.restore_query(requested, *client.session.parameters, functions, role_after_reset(server));
   if (prefix.empty() && sql.empty()) return false;
   if (server.transaction.status() == 'I' &&
       (server.left.hinders_queries || std::ranges::any_of(server.parameters->own, affects_plans, &Setting::name)))
@@ -176,7 +177,8 @@ bool SessionSettings::restore_startup(Server& server) {
   send_restore(server, prefix + sql);
   server.requests.push(Request::query);
   server.naming.own_unnamed = false;
-  server.ours.restoring = std::make_unique<RestoreAttempts>(std::move(prefix), std::move(requested), functions, role_after_reset(server));
+  server.ours.restoring =
+      std::make_unique<RestoreAttempts>(std::move(prefix), std::move(requested), functions, role_after_reset(server));
   ++server.ours.hidden;
   return true;
 }
