@@ -296,5 +296,6 @@ def test_the_export_command_stops_if_the_restored_cluster_is_missing(make_cluste
     finally:
         cluster.run("down", "--name", "export", "--purge", "--yes")
     command = re.search(r"To export one table: (.*) > table.sql", restored.out + restored.err)[1]
-    done = subprocess.run(command.replace("pg_dump", "echo"), shell=True, env=cluster.environment(), capture_output=True, text=True, timeout=60)
+    environment = cluster.environment(PATH=f"{os.path.dirname(PROGRAM)}:{os.environ['PATH']}")
+    done = subprocess.run(command.replace("pg_dump", "echo"), shell=True, env=environment, capture_output=True, text=True, timeout=60)
     assert (done.returncode, done.stdout) == (2, ""), done
