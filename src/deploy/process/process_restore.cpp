@@ -5,14 +5,17 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <ranges>
 
 #include "backup/tablespace_guard.h"
 #include "base/text.h"
+#include "deploy/clusters.h"
 #include "deploy/common/programs.h"
 #include "deploy/process/process_deployment.h"
 #include "deploy/process/up_plan.h"
 #include "deploy/server/node_file.h"
+#include "os/durable.h"
 #include "os/packages.h"
 #include "pg/server/programs.h"
 
@@ -135,8 +138,10 @@ Failure why_no_recovery(const Error& error, const backup::RecoveryTarget& target
 }  // namespace
 
 bool has_unfinished_restore(const std::string& root) {
+  // A copy of a member's file names another work directory.
   const std::string settings = os::read_file(root + kRestoreWork + "/pgbackrest.conf").value_or("");
-  return settings.starts_with("# Written by pgdba") && !os::exists(cluster_file_path(root));
+  return settings.starts_with("# Written by pgdba") && !os::exists(cluster_file_path(root)) &&
+         settings.find(std::string(kRestoreWork) + "/lock\n") != std::string::npos;
 }
 
 Done purge_unfinished_restore(Context& context, const std::string& root) {

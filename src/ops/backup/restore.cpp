@@ -1,5 +1,6 @@
 // `pgdba restore`: creates a new cluster beside the original, with the data as of a recovery target.
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <cstdlib>
 
@@ -11,11 +12,12 @@ namespace pgdba::ops {
 namespace {
 
 void say_how_to_fetch(const Progress& progress, const std::string& cluster) {
+  const bool used_sudo = ::getuid() == 0 && std::getenv("SUDO_USER") != nullptr;
   // If `env` fails, pg_dump must not run: the environment may name the original cluster.
   progress.say(
       fmt::format("To export one table: {1}sh -c 'e=$(pgdba env --name {0}) && eval \"$e\" && pg_dump -t TABLE "
                   "DATABASE' > table.sql\nWhen you are done: {1}pgdba down --name {0} --purge",
-                  cluster, std::getenv("SUDO_USER") != nullptr ? "sudo " : ""));
+                  cluster, used_sudo ? "sudo " : ""));
 }
 
 Outcome<backup::Restored> fill_empty_cluster(Context& context, const deploy::UpOptions& cluster, const Origin& origin,

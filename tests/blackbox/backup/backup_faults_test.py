@@ -280,7 +280,7 @@ def test_down_deletes_the_files_of_an_interrupted_restore(make_cluster):
     # The same file names do not make a directory the remains of a restore.
     settings = pathlib.Path(directory, "restore/pgbackrest.conf")
     settings.parent.mkdir(parents=True)
-    settings.write_text("[global]\n")
+    shutil.copy(f"{cluster.primary().data}.pgdba/backup/pgbackrest.conf", settings)
     subprocess.run(["chown", "-R", f"--reference={cluster.primary().data}", directory], check=True)
     assert "no cluster" in cluster.run("down", "--name", "scratch", "--purge", "--yes", code=2).err
     cluster.run("restore", "--to", "latest", "--as", "scratch", code=3)
