@@ -125,7 +125,8 @@ void StatementRelay::make_room(Server& server, const StatementId& id) {
 // first rows set the earlier values, and the others set the values that were current when it started.
 void StatementRelay::prepare_again(Server& server, const StatementRef& statement, std::string_view name) {
   const bool unknown = (server.left.traces.kinds & trace::function) != 0 && server.pool->access.setting_functions;
-  const bool switches = statement->parser && (unknown || has_other_settings(server, *statement));
+  const bool switches = statement->parser && (unknown || has_other_settings(server, *statement)) &&
+                        !must_take_no_snapshot(parameters_, server, *statement);
   std::string messages;
   if (switches) {
     std::string names, earlier, current;
@@ -177,7 +178,7 @@ void StatementRelay::describe_parsed(Server& server, const Statement& statement,
   const bool must_be_first = statement.effect.control == Control::standalone && server.transaction.status() == 'I' &&
                              iequals(trim(statement.text()).substr(0, 4), "call");
   if (refreshes(server) && settings_unknown(server, statement) && server.pool->access.setting_functions &&
-      !must_be_first) {
+      !must_be_first && !must_take_no_snapshot(parameters_, server, statement)) {
     std::string sql, messages;
     for (const std::string_view setting : kParserSettings)
       sql += (sql.empty() ? "SELECT pg_catalog.current_setting(" : ",pg_catalog.current_setting(") +

@@ -1,5 +1,6 @@
 #include "pool/prepared/statements.h"
 
+#include <algorithm>
 #include <utility>
 
 namespace pgdba::pool {
@@ -37,6 +38,12 @@ std::shared_ptr<Statement> make_statement(std::string key, size_t body_size, sql
 void Statement::describe(size_t new_shape, std::string_view parameter_description) const {
   shape = new_shape;
   if (parameter_description.size() > 2) typed_body = std::string(text()).append(1, '\0').append(parameter_description);
+}
+
+bool is_unaffected_command(const Statement& statement, const ParserSettings& current) {
+  constexpr size_t kLexerSettings = 3;  // the first ones of kParserSettings
+  return statement.parser && begins_without_snapshot(statement.text()) &&
+         std::equal(current.values.begin(), current.values.begin() + kLexerSettings, statement.parser->values.begin());
 }
 
 std::shared_ptr<Statement> make_unnamed(std::string_view body, std::shared_ptr<const ParserSettings> parser, sql::Quoting quoting) {

@@ -71,6 +71,10 @@ using StatementRef = std::shared_ptr<const Statement>;
 
 std::array<char, kServerNameSize + 1> server_name_of(const StatementId& id);
 
+// Whether it is a command such as SET, whose text means the same under `current` as at its Parse. A query that reads or
+// switches the settings for it would only take the transaction's snapshot too early.
+bool is_unaffected_command(const Statement& statement, const ParserSettings& current);
+
 // One that is in no table and has no name on servers.
 std::shared_ptr<Statement> make_unnamed(std::string_view body, std::shared_ptr<const ParserSettings> parser,
                                         sql::Quoting quoting = sql::Quoting::unknown);

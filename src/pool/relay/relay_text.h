@@ -47,6 +47,12 @@ inline sql::Quoting quoting_of(const ParameterSpace& space, const Server& server
   return changes ? sql::Quoting::unknown : space.parser_settings(*server.client->session.parameters)->quoting;
 }
 
+// The server reports the encoding and the quoting, but a pipeline may have changed them since.
+inline bool must_take_no_snapshot(const ParameterSpace& space, const Server& server, const Statement& statement) {
+  return !server.requests.unsynced_execute() &&
+         is_unaffected_command(statement, *space.parser_settings(*server.client->session.parameters));
+}
+
 // PostgreSQL fixes temp_buffers when a session first uses a temporary table.
 inline bool is_caused_by_earlier_client(const Server& server, std::string_view error_message) {
   return server.check.has_served && error_message.find("\"temp_buffers\"") != std::string_view::npos;

@@ -287,9 +287,7 @@ bool RequestRelay::suspect_query(Client& client, std::string_view text, Traces t
       server.naming.forgets = true;
       if (waits_for_names(client)) return false;
     }
-    // An internal Query would commit the implicit transaction of a pipeline that has had no Sync.
-    const bool would_commit = server.transaction.status() == 'I' && server.requests.unsynced();
-    if (server.left.stranger && !would_commit) use<SequenceValues>().discard(server);
+    if (server.left.stranger) use<SequenceValues>().discard_before_query(server, text);
   }
   const bool calls = (traces.kinds & (trace::function | trace::settings)) == trace::function && client.session.tracking != Tracking::text;
   const std::optional<References> references = calls ? references_of(text, quoting_of(parameters_, server)) : std::nullopt;

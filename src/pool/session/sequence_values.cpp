@@ -4,6 +4,7 @@
 
 #include "pool/catalog/function_calls.h"
 #include "pool/relay/internal_requests.h"
+#include "pool/sql/classifier.h"
 
 namespace pgdba::pool {
 
@@ -59,6 +60,14 @@ void SequenceValues::discard_before(Server& server, const Traces& traces) {
   use<InternalRequests>().send(server, messages);
   server.left.stranger = false;
   server.ours.discards = true;
+}
+
+// The discard is omitted where it could commit the client's implicit transaction or take its snapshot too early.
+void SequenceValues::discard_before_query(Server& server, std::string_view text) {
+  const char status = server.transaction.status();
+  if (status != 'E' && server.requests.unsynced_execute()) return;
+  if (status == 'T' && begins_without_snapshot(text)) return;
+  discard(server);
 }
 
 // While no response is outstanding. In a failed transaction it would be refused, as the client's statement is.

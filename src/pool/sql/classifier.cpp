@@ -122,6 +122,12 @@ constexpr size_t kMostPortals = 1024;
 
 }  // namespace
 
+bool begins_without_snapshot(std::string_view text) {
+  sql::Lexer lexer(text);
+  return first_token(lexer).is_any(
+      {"begin", "start", "savepoint", "release", "lock", "set", "reset", "show", "listen", "unlisten", "notify"});
+}
+
 Effect effect_of(std::string_view text, sql::Quoting quoting) {
   text = text.substr(0, text.find_last_not_of("; \n\r\t") + 1);
   const bool single = text.find(';') == std::string_view::npos;

@@ -55,6 +55,10 @@ inline constexpr Effect kOpaque{Control::opaque, Access::may_write}, kRead{Contr
 Effect effect_of(std::string_view text, sql::Quoting quoting = sql::Quoting::unknown);
 Ending ending_of(std::string_view text);
 
+// Whether the first statement leaves the transaction without a snapshot, as SET and LOCK do. An internal statement must
+// not take one before it.
+bool begins_without_snapshot(std::string_view text);
+
 // The text of a Parse, which is a single statement.
 Ending ending_of_first_word(std::string_view text);
 inline Ending ending_of_statement(std::string_view text) {
