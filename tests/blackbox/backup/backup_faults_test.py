@@ -264,17 +264,18 @@ def test_down_deletes_the_files_of_an_interrupted_restore(make_cluster):
     cluster = make_cluster(nodes=1)
     cluster.up()
     enable(cluster)
-    running = cluster.popen("restore", "--to", "latest", "--as", "scratch", start_new_session=True)
+    name = f"{cluster.name}-copy"
+    running = cluster.popen("restore", "--to", "latest", "--as", name, start_new_session=True)
     try:
-        directory = next(match[1] for line in running.stderr if (match := re.search(r"as the new cluster scratch in (\S+)", line)))
+        directory = next(match[1] for line in running.stderr if (match := re.search(rf"as the new cluster {name} in (\S+)", line)))
         wait_until("the restore has begun", 60, lambda: os.path.exists(f"{directory}/restore/pgbackrest.conf"), every=0.001)
         running.send_signal(signal.SIGSTOP)
-        assert "when no restore is running" in cluster.run("down", "--name", "scratch", "--purge", "--yes", code=3).err
+        assert "when no restore is running" in cluster.run("down", "--name", name, "--purge", "--yes", code=3).err
     finally:
         os.killpg(running.pid, signal.SIGKILL)
         running.communicate()
-    cluster.run("down", "--name", "scratch", "--purge", code=3)
-    cluster.run("down", "--name", "scratch", "--purge", "--yes")
+    cluster.run("down", "--name", name, "--purge", code=3)
+    cluster.run("down", "--name", name, "--purge", "--yes")
     assert not os.path.exists(directory)
 
     # The same file names do not make a directory the remains of a restore.
@@ -282,19 +283,23 @@ def test_down_deletes_the_files_of_an_interrupted_restore(make_cluster):
     settings.parent.mkdir(parents=True)
     shutil.copy(f"{cluster.primary().data}.pgdba/backup/pgbackrest.conf", settings)
     subprocess.run(["chown", "-R", f"--reference={cluster.primary().data}", directory], check=True)
-    assert "no cluster" in cluster.run("down", "--name", "scratch", "--purge", "--yes", code=2).err
-    cluster.run("restore", "--to", "latest", "--as", "scratch", code=3)
-    assert settings.exists()
+    try:
+        assert "no cluster" in cluster.run("down", "--name", name, "--purge", "--yes", code=2).err
+        cluster.run("restore", "--to", "latest", "--as", name, code=3)
+        assert settings.exists()
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 def test_the_export_command_stops_if_the_restored_cluster_is_missing(make_cluster):
     cluster = make_cluster(nodes=1)
     cluster.up()
     enable(cluster)
+    name = f"{cluster.name}-copy"
     try:
-        restored = cluster.run("restore", "--to", "latest", "--as", "export", seconds=200)
+        restored = cluster.run("restore", "--to", "latest", "--as", name, seconds=200)
     finally:
-        cluster.run("down", "--name", "export", "--purge", "--yes")
+        cluster.run("down", "--name", name, "--purge", "--yes")
     command = re.search(r"To export one table: (.*) > table.sql", restored.out + restored.err)[1]
     environment = cluster.environment(PATH=f"{os.path.dirname(PROGRAM)}:{os.environ['PATH']}")
     done = subprocess.run(command.replace("pg_dump", "echo"), shell=True, env=environment, capture_output=True, text=True, timeout=60)
