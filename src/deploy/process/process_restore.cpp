@@ -138,10 +138,14 @@ Failure why_no_recovery(const Error& error, const backup::RecoveryTarget& target
 }  // namespace
 
 bool has_unfinished_restore(const std::string& root) {
-  // A copy of a member's file names another work directory.
-  const std::string settings = os::read_file(root + kRestoreWork + "/pgbackrest.conf").value_or("");
-  return settings.starts_with("# Written by pgdba") && !os::exists(cluster_file_path(root)) &&
-         settings.find(std::string(kRestoreWork) + "/lock\n") != std::string::npos;
+  // A copy of this file from elsewhere names another work directory.
+  const std::string work = root + kRestoreWork;
+  const std::string settings = os::read_file(work + "/pgbackrest.conf").value_or("");
+  const auto names = [&](const std::string& path) {
+    return settings.find("=" + path + "/lock\n") != std::string::npos;
+  };
+  return settings.starts_with("# Written by pgdba") && (names(work) || names(os::real_path(work))) &&
+         !os::exists(cluster_file_path(root));
 }
 
 Done purge_unfinished_restore(Context& context, const std::string& root) {
