@@ -12,7 +12,8 @@ namespace pgdba::pool {
 namespace {
 
 // These have the same meaning in a function as in the client's own text.
-constexpr uint32_t kInherited = trace::draws | trace::writes | trace::releases | trace::parser | trace::path;
+constexpr uint32_t kInherited =
+    trace::draws | trace::writes | trace::releases | trace::parser | trace::lexer | trace::path;
 // Only the complete check can follow these.
 constexpr uint32_t kUnnamedSettings = trace::settings | trace::resets | trace::defaults;
 constexpr uint32_t kOutsideCatalog = trace::temporary | trace::creates | trace::executes;
@@ -146,7 +147,8 @@ bool FunctionCalls::others_are_harmless(Server& server) {
       const auto known = unchecked.calls.find(name.key);
       if (known != unchecked.calls.end() && known->second.transaction == unchecked.transaction) continue;
       const Behavior* behavior = name.summary != nullptr ? &(*name.summary)->behavior : nullptr;
-      if (behavior != nullptr && (behavior->dynamic || (behavior->kinds & kState & ~trace::parser) != 0))
+      if (behavior != nullptr &&
+          (behavior->dynamic || (behavior->kinds & kState & ~(trace::parser | trace::lexer)) != 0))
         harmless = false;
       use<CatalogReader>().note_unchecked(server, name.key, name.summary);
     }
@@ -159,7 +161,7 @@ void FunctionCalls::apply(const Client& client, const Behavior& behavior, Traces
   if (behavior.kinds == 0) return;
   traces.kinds |= behavior.kinds & kInherited;
   if ((behavior.kinds & trace::path) != 0)
-    traces.kinds |= trace::parser;  // the name of a local setting may be computed
+    traces.kinds |= parser_kinds("all");  // the name of a local setting may be computed
   traces.checks |= behavior.kinds & (trace::objects | trace::library | trace::seed);
   if ((behavior.kinds & trace::deallocates) != 0) traces.checks |= trace::prepared;
   if ((behavior.kinds & kUnnamedSettings) != 0) {

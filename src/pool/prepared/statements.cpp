@@ -41,7 +41,6 @@ void Statement::describe(size_t new_shape, std::string_view parameter_descriptio
 }
 
 bool is_unaffected_command(const Statement& statement, const ParserSettings& current) {
-  constexpr size_t kLexerSettings = 3;  // the first ones of kParserSettings
   return statement.parser && begins_without_snapshot(statement.text()) &&
          std::equal(current.values.begin(), current.values.begin() + kLexerSettings, statement.parser->values.begin());
 }

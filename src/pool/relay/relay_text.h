@@ -47,9 +47,9 @@ inline sql::Quoting quoting_of(const ParameterSpace& space, const Server& server
   return changes ? sql::Quoting::unknown : space.parser_settings(*server.client->session.parameters)->quoting;
 }
 
-// The server reports the encoding and the quoting, but a pipeline may have changed them since.
+// The client's parameters are current unless the running transaction may have changed them.
 inline bool must_take_no_snapshot(const ParameterSpace& space, const Server& server, const Statement& statement) {
-  return !server.requests.unsynced_execute() &&
+  return (server.left.traces.kinds & (trace::lexer | trace::function)) == 0 &&
          is_unaffected_command(statement, *space.parser_settings(*server.client->session.parameters));
 }
 

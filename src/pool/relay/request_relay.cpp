@@ -287,7 +287,7 @@ bool RequestRelay::suspect_query(Client& client, std::string_view text, Traces t
       server.naming.forgets = true;
       if (waits_for_names(client)) return false;
     }
-    if (server.left.stranger) use<SequenceValues>().discard_before_query(server, text);
+    if (server.left.stranger) use<SequenceValues>().discard_before_query(server, text, traces);
   }
   const bool calls = (traces.kinds & (trace::function | trace::settings)) == trace::function && client.session.tracking != Tracking::text;
   const std::optional<References> references = calls ? references_of(text, quoting_of(parameters_, server)) : std::nullopt;

@@ -72,8 +72,8 @@ class Requests {
   // The server may hold back responses until it receives a Sync or a Flush.
   [[nodiscard]] bool needs_flush() const { return count_ != 0 && unsynced_; }
   [[nodiscard]] bool unsynced() const { return unsynced_; }
-  // The client has executed a statement since its last Sync or Query, so the transaction status may be outdated.
-  [[nodiscard]] bool unsynced_execute() const { return unsynced_ && executed_; }
+  // The client has bound or executed a portal since its last Sync or Query.
+  [[nodiscard]] bool unsynced_portal() const { return unsynced_ && used_portal_; }
   [[nodiscard]] bool in_copy() const { return in_copy_; }
   [[nodiscard]] bool has_batch_end() const;
   // The requests for which the client expects an answer.
@@ -103,7 +103,7 @@ class Requests {
       in_copy_ = false;
       unsynced_ = request != Request::query && request != Request::function_call;
     }
-    executed_ = unsynced_ && (executed_ || request == Request::execute);
+    used_portal_ = unsynced_ && (used_portal_ || request == Request::bind || request == Request::execute);
     append(pack(request, show));
   }
   void push(Undo undo);
@@ -234,7 +234,7 @@ class Requests {
   uint64_t added_ = 0;
   bool skipping_ = false;
   bool in_copy_ = false;      // also for a client that does not know yet that it has failed: up to its next request
-  bool executed_ = false;
+  bool used_portal_ = false;
   bool unsynced_ = false;     // something was sent that only a Sync ends
   bool answered_ = false;     // something of a Query's answer has come
   uint32_t ends_ = 0;         // copy_end entries in the ring, never at its head

@@ -34,6 +34,7 @@ inline constexpr std::string_view kUnlisted = "";
 inline constexpr std::array<std::string_view, 11> kParserSettings{
     "client_encoding", "standard_conforming_strings", "backslash_quote", "datestyle", "intervalstyle", "timezone",
     "timezone_abbreviations", "lc_monetary", "array_nulls", "transform_null_equals", "xmloption"};
+inline constexpr size_t kLexerSettings = 3;  // the first ones, which affect every kind of statement
 bool is_read_by_parser(std::string_view name);
 
 struct ParserSettings {

@@ -63,10 +63,12 @@ void SequenceValues::discard_before(Server& server, const Traces& traces) {
 }
 
 // The discard is omitted where it could commit the client's implicit transaction or take its snapshot too early.
-void SequenceValues::discard_before_query(Server& server, std::string_view text) {
+void SequenceValues::discard_before_query(Server& server, std::string_view text, const Traces& traces) {
   const char status = server.transaction.status();
-  if (status != 'E' && server.requests.unsynced_execute()) return;
-  if (status == 'T' && begins_without_snapshot(text)) return;
+  if (status != 'E' && server.requests.unsynced_portal()) return;
+  const bool fails =
+      (traces.kinds & (trace::sequence | trace::draws)) == trace::sequence;  // the snapshot is then irrelevant
+  if (status == 'T' && !fails && begins_without_snapshot(text)) return;
   discard(server);
 }
 

@@ -15,7 +15,7 @@ class SequenceValues : Component<FunctionCalls, InternalRequests> {
   bool may_read(Client& client, const Traces& traces) const;
   [[nodiscard]] bool expects_call(const Client& client) const;
   void discard_before(Server& server, const Traces& traces);
-  void discard_before_query(Server& server, std::string_view text);
+  void discard_before_query(Server& server, std::string_view text, const Traces& traces);
   void discard(Server& server);
 };
 

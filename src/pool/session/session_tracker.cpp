@@ -110,7 +110,7 @@ void SessionTracker::suspect_bound(Client& client, Traces traces, const Statemen
     for (const wire::Value& value : bound.values) {
       if (value) traces.guess_within(*value);
       if (!value || value->size() > 127) continue;
-      if ((traces.kinds & trace::path) != 0 && is_read_by_parser(lower(*value))) traces.kinds |= trace::parser;
+      if ((traces.kinds & trace::path) != 0) traces.kinds |= parser_kinds(lower(*value));
     }
   }
   traces.resets.clear();  // StartupResets handles them

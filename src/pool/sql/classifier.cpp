@@ -124,8 +124,8 @@ constexpr size_t kMostPortals = 1024;
 
 bool begins_without_snapshot(std::string_view text) {
   sql::Lexer lexer(text);
-  return first_token(lexer).is_any(
-      {"begin", "start", "savepoint", "release", "lock", "set", "reset", "show", "listen", "unlisten", "notify"});
+  return first_token(lexer).is_any({"begin", "start", "savepoint", "release", "rollback", "lock", "set", "reset",
+                                    "show", "listen", "unlisten", "notify"});
 }
 
 Effect effect_of(std::string_view text, sql::Quoting quoting) {

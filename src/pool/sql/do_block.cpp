@@ -106,7 +106,7 @@ class DoBlockReader {
   }
 
   void reset_all() {
-    traces_.kinds |= trace::resets | trace::parser;
+    traces_.kinds |= trace::resets | parser_kinds("all");
     traces_.reset_names.emplace_back("all");
   }
 

@@ -1,6 +1,7 @@
 // Reads a text token by token, for the few texts that the filter in traces.cpp cannot rule out.
 #include <algorithm>
 #include <array>
+#include <span>
 #include <utility>
 
 #include "base/sql_lexer.h"
@@ -172,7 +173,7 @@ class Reading {
 
   void name(std::string setting) {
     if (setting == "seed") return pin(trace::seed);
-    if (is_read_by_parser(setting)) found_.kinds |= trace::parser;
+    found_.kinds |= parser_kinds(setting);
     found_.kinds |= trace::setting;
     if (is_identity(setting))
       found_.settings.insert(found_.settings.end(), {"session_authorization", "role"});
@@ -204,14 +205,14 @@ class Reading {
 
   void goes_back(std::string setting) {
     found_.kinds |= trace::resets;
-    if (setting == "all" || is_read_by_parser(setting)) found_.kinds |= trace::parser;
+    found_.kinds |= parser_kinds(setting);
     found_.reset_names.push_back(std::move(setting));
   }
 
   // `ahead` is behind the command's last token.
   void reset_command(Reset reset, const Lexer& ahead) {
     if (!reset.local) found_.kinds |= trace::resets;
-    if (reset.name == "all" || is_read_by_parser(reset.name)) found_.kinds |= trace::parser;
+    found_.kinds |= parser_kinds(reset.name);
     if (const Token next = ahead.peek(); !next.is_end() && !next.is(';')) return goes_back(std::move(reset.name));
     found_.kinds |= trace::defaults;
     reset.ordinal = set_commands_;
@@ -242,7 +243,7 @@ class Reading {
     std::string setting = setting_of(token, ahead);
     statement_.sets_path = setting == "search_path";
     if (local && moves_names(setting)) found_.kinds |= trace::path;
-    if (is_read_by_parser(setting)) found_.kinds |= trace::parser;
+    found_.kinds |= parser_kinds(setting);
     if (setting.ends_with("transaction_read_only")) read_only_value(ahead);
     if (setting.empty()) return;
     if (setting == "characteristics" && !local) {
@@ -389,11 +390,11 @@ class Reading {
     }
     if (last.is("true") && before_last.is(',')) {  // not the end of an expression
       if (!named || moves_names(lower(setting.text))) found_.kinds |= trace::path;
-      if (named && is_read_by_parser(lower(setting.text))) found_.kinds |= trace::parser;
+      if (named) found_.kinds |= parser_kinds(lower(setting.text));
       return;
     }
     if (!named) {
-      found_.kinds |= trace::settings | trace::parser;
+      found_.kinds |= trace::settings | parser_kinds("all");
       return;
     }
     if (resets) goes_back(lower(setting.text));
@@ -447,6 +448,12 @@ Traces traces_of(std::string_view text, bool cut, sql::Quoting quoting) {
   if (cut) traces.kinds |= trace::anything;
   if (cut) traces.databases.clear();  // half a name may be another database's
   return traces;
+}
+
+uint32_t parser_kinds(std::string_view setting) {
+  const auto lexer_settings = std::span(kParserSettings).first(kLexerSettings);
+  if (setting == "all" || std::ranges::count(lexer_settings, setting) != 0) return trace::parser | trace::lexer;
+  return is_read_by_parser(setting) ? trace::parser : 0;
 }
 
 bool depends_on_settings(std::string_view text) {

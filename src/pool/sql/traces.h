@@ -51,11 +51,12 @@ inline constexpr uint32_t writes = 1U << 27;        // calls a built-in function
 inline constexpr uint32_t unrepeatable = 1U << 28;  // takes a transaction-level advisory lock, or manages the server
 inline constexpr uint32_t sets = 1U << 29;          // as `setting`, but also for parameters that servers report
 inline constexpr uint32_t call = 1U << 30;          // calls a function whose effects are known from the catalog
+inline constexpr uint32_t lexer = 1U << 31;         // as `parser`, and it may be the encoding or the quoting of strings
 
 inline constexpr uint32_t irreversible = library | seed | dblink;
 // What a query on the server can find, and what ties a client to that server.
 inline constexpr uint32_t objects = temporary | channel | cursor | lock | prepared;
-inline constexpr uint32_t anything = settings | objects | resets | releases | function | parser;
+inline constexpr uint32_t anything = settings | objects | resets | releases | function | parser | lexer;
 }  // namespace trace
 
 // A RESET, DISCARD ALL or SET TO DEFAULT command of a text.
@@ -104,6 +105,8 @@ bool depends_on_settings(std::string_view text);
 bool may_draw(std::string_view sql);
 // Identifies a statement that may draw from a sequence by its beginning; never 0.
 uint32_t draw_key(std::string_view sql);
+// The kinds `parser` and `lexer` for a change of this setting, or of "all".
+uint32_t parser_kinds(std::string_view setting);
 // The text is DEALLOCATE and one name, which it gives; else empty.
 std::string deallocated_name(std::string_view text);
 

@@ -103,6 +103,12 @@ STORIES = {
     "a prepared SET takes no snapshot": story(*by("a", "begin", "set local timezone = 'CET'", [parse("s", "set local app.x = 'é'"), SYNC], run("s"),
                                                   "set transaction isolation level serializable", "end"), ("b", "deallocate all"),
                                               *by("a", "begin", "set local timezone = 'EST'", run("s"), "set transaction isolation level serializable", "end")),
+    "lastval behind a SET in a block": story(DRAW, *by("b", "begin", "set local lock_timeout = 500; select lastval()", "end")),
+    "lastval behind a Bind without a Sync": story(DRAW, ("b", [parse("", "select 7"), bind("", portal="p"), query("fetch p; select nextval('drawn') = lastval()")])),
+    **{f"a prepared SET keeps its text behind {setting}": story(
+        ("a", [parse("s", r"set local app.x = 'é\t'"), SYNC]), ("b", "deallocate all"),
+        *by("a", [query(f"begin; set local {setting}"), *run("s")], "reset client_encoding", show("app.x"), "end"))
+       for setting in ("client_encoding = latin1", "standard_conforming_strings = off")},
     "lastval in a failed transaction": story(DRAW, *by("b", "begin", "select 1/0", "select lastval()", "rollback", "select lastval()")),
     "lastval of who has asked before": story(("b", "select lastval()"), DRAW, *by("b", "insert into plain values (1)", "select lastval()")),
     "first lastval where another has asked": story(DRAW, ("a", "select lastval() > 0"), *by("b", "insert into plain values (1)", "select lastval()")),
