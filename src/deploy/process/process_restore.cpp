@@ -138,14 +138,15 @@ Failure why_no_recovery(const Error& error, const backup::RecoveryTarget& target
 }  // namespace
 
 bool has_unfinished_restore(const std::string& root) {
-  // A copy of this file from elsewhere names another work directory.
-  const std::string work = root + kRestoreWork;
-  const std::string settings = os::read_file(work + "/pgbackrest.conf").value_or("");
-  const auto names = [&](const std::string& path) {
-    return settings.find("=" + path + "/lock\n") != std::string::npos;
-  };
-  return settings.starts_with("# Written by pgdba") && (names(work) || names(os::real_path(work))) &&
-         !os::exists(cluster_file_path(root));
+  const std::string settings = os::read_file(root + kRestoreWork + "/pgbackrest.conf").value_or("");
+  if (!settings.starts_with("# Written by pgdba") || os::exists(cluster_file_path(root))) return false;
+  // A copy of this file, or a link to it, names another directory.
+  constexpr std::string_view kKey = "\nlock-path=";
+  const size_t key = settings.find(kKey);
+  const size_t end = settings.find(std::string(kRestoreWork) + "/lock\n", key);
+  if (end == std::string::npos) return false;
+  const size_t begin = key + kKey.size();
+  return os::real_path(settings.substr(begin, end - begin)) == os::real_path(root);
 }
 
 Done purge_unfinished_restore(Context& context, const std::string& root) {
