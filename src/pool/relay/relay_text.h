@@ -47,8 +47,11 @@ inline sql::Quoting quoting_of(const ParameterSpace& space, const Server& server
   return changes ? sql::Quoting::unknown : space.parser_settings(*server.client->session.parameters)->quoting;
 }
 
-// The client's parameters are current unless the running transaction may have changed them.
+// No query may read or switch the parser settings for this statement. The client's parameters are current unless the
+// running transaction may have changed them.
 inline bool must_take_no_snapshot(const ParameterSpace& space, const Server& server, const Statement& statement) {
+  // In a failed transaction, the query would fail before the statement that ends it.
+  if (server.transaction.status() == 'E' && ending_of_statement(statement.text()) != Ending::none) return true;
   return (server.left.traces.kinds & (trace::lexer | trace::function)) == 0 &&
          is_unaffected_command(statement, *space.parser_settings(*server.client->session.parameters));
 }

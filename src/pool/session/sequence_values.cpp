@@ -66,8 +66,8 @@ void SequenceValues::discard_before(Server& server, const Traces& traces) {
 void SequenceValues::discard_before_query(Server& server, std::string_view text, const Traces& traces) {
   const char status = server.transaction.status();
   if (status != 'E' && server.requests.unsynced_portal()) return;
-  const bool fails =
-      (traces.kinds & (trace::sequence | trace::draws)) == trace::sequence;  // the snapshot is then irrelevant
+  const bool fails = (traces.kinds & (trace::sequence | trace::draws | trace::writes | trace::function)) ==
+                     trace::sequence;  // the snapshot is then irrelevant
   if (status == 'T' && !fails && begins_without_snapshot(text)) return;
   discard(server);
 }

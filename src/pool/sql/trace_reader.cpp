@@ -251,6 +251,8 @@ class Reading {
         name(std::string("default_transaction_") + each);
       return;
     }
+    if (token.is("names") && (ahead.peek().is_end() || ahead.peek().is(';')))  // the default encoding
+      return reset_command({.name = std::move(setting), .local = local}, ahead);
     Token value = ahead.next();
     if (value.is("to") || value.is('=')) value = ahead.next();
     // "SET x TO DEFAULT" is a RESET.
@@ -280,7 +282,7 @@ class Reading {
     } else if (sql::equals_word(token.text, "search_path")) {
       if (!statement_.query && before_.is("set")) statement_.sets_path = true;
     } else if (sql::equals_word(token.text, "pg_settings") && is_update_target(calls_.before_name())) {
-      found_.kinds |= trace::settings;
+      found_.kinds |= trace::settings | parser_kinds("all");
       statement_.sets_path = true;
     }
   }
@@ -369,6 +371,16 @@ class Reading {
       add_call(token, word, found_);
   }
 
+  // Whether the next argument is a parameter, whose value is examined at the Bind, or begins with a custom prefix.
+  static bool is_bound_or_custom(Lexer ahead) {
+    Token token = ahead.next();
+    if (token.kind == Token::Kind::string) return token.text.find('.') != token.text.npos && ahead.peek().is('|');
+    if (!token.text.starts_with('$')) return false;
+    do token = ahead.next();
+    while (token.kind == Token::Kind::number || token.is(':') || token.is_any({"text", "varchar"}));
+    return token.is(',');
+  }
+
   // set_config(name, value, is_local)
   void set_config() {
     Lexer ahead = lexer_;
@@ -391,6 +403,7 @@ class Reading {
     if (last.is("true") && before_last.is(',')) {  // not the end of an expression
       if (!named || moves_names(lower(setting.text))) found_.kinds |= trace::path;
       if (named) found_.kinds |= parser_kinds(lower(setting.text));
+      if (!named && !is_bound_or_custom(lexer_)) found_.kinds |= parser_kinds("all");
       return;
     }
     if (!named) {

@@ -65,6 +65,10 @@ def run(statement, *values):
     return [bind(statement, *values), execute(), SYNC]
 
 
+def unsynced(sql):
+    return [parse("", sql), bind(""), execute()]
+
+
 def both(sql):
     return [("b", sql), ("a", sql), ("b", sql)]
 
@@ -80,6 +84,7 @@ def story(*steps, a=(), b=(), **settings):
 
 DESCRIBE = message(b"D", b"S\0")
 DRAW = ("a", "select nextval('drawn') > 0")
+SERIALIZABLE = "set transaction isolation level serializable"
 LOCKS = "select count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()"
 TENANT = {"options": "-c search_path=tenant,public -c app.tenant=7", "TimeZone": "asia/tokyo"}
 OF_TENANT = show("search_path", "app.tenant", "TimeZone")
@@ -94,21 +99,29 @@ STORIES = {
     "lastval behind a select": story(DRAW, *by("b", "select 1", "select lastval()")),
     "lastval behind a begin": story(DRAW, ("b", [query("begin"), query("select lastval()")])),
     "lastval in a pipeline": story(DRAW, ("b", [parse("", "begin"), bind(""), execute(), parse("", "select lastval()"), *run("")])),
-    "lastval before a pipeline's Sync": story(DRAW, ("b", [parse("", "set work_mem = 77"), bind(""), execute(), query("select 1/0, lastval()")]),
-                                              ("b", show("work_mem"))),
-    "lastval behind a commit without a Sync": story(DRAW, *by("b", "begin", [parse("", "commit"), bind(""), execute(), parse("", "set work_mem = 77"), bind(""),
-                                                                              execute(), query("select 1/0, lastval()")], show("work_mem"))),
+    "lastval before a pipeline's Sync": story(DRAW, ("b", [*unsynced("set work_mem = 77"), query("select 1/0, lastval()")]), ("b", show("work_mem"))),
+    "lastval behind a commit without a Sync": story(
+        DRAW, *by("b", "begin", [*unsynced("commit"), *unsynced("set work_mem = 77"), query("select 1/0, lastval()")], show("work_mem"))),
     "lastval behind a Parse without a Sync": story(DRAW, ("b", [parse("s", "select 1"), query("select lastval()")])),
-    "lastval takes no early snapshot": story(DRAW, *by("b", "begin", "set transaction isolation level serializable; select nextval('drawn') = lastval()", "end")),
-    "a prepared SET takes no snapshot": story(*by("a", "begin", "set local timezone = 'CET'", [parse("s", "set local app.x = 'é'"), SYNC], run("s"),
-                                                  "set transaction isolation level serializable", "end"), ("b", "deallocate all"),
-                                              *by("a", "begin", "set local timezone = 'EST'", run("s"), "set transaction isolation level serializable", "end")),
+    "lastval behind a Bind without a Sync": story(
+        DRAW, ("b", [parse("", "select 7"), bind("", portal="p"), query("fetch p; select nextval('drawn') = lastval()")])),
     "lastval behind a SET in a block": story(DRAW, *by("b", "begin", "set local lock_timeout = 500; select lastval()", "end")),
-    "lastval behind a Bind without a Sync": story(DRAW, ("b", [parse("", "select 7"), bind("", portal="p"), query("fetch p; select nextval('drawn') = lastval()")])),
-    **{f"a prepared SET keeps its text behind {setting}": story(
+    "lastval takes no early snapshot": story(DRAW, *by("b", "begin", f"{SERIALIZABLE}; select nextval('drawn') = lastval()", "end")),
+    "a prepared SET takes no snapshot": story(
+        *by("a", "begin", "set local timezone = 'CET'", [parse("s", "set local app.x = 'é'"), SYNC], run("s"), SERIALIZABLE, "end"),
+        ("b", "deallocate all"), *by("a", "begin", "set local timezone = 'EST'", run("s"), SERIALIZABLE, "end")),
+    **{f"a prepared SET keeps its text behind {change}": story(
         ("a", [parse("s", r"set local app.x = 'é\t'"), SYNC]), ("b", "deallocate all"),
-        *by("a", [query(f"begin; set local {setting}"), *run("s")], "reset client_encoding", show("app.x"), "end"))
-       for setting in ("client_encoding = latin1", "standard_conforming_strings = off")},
+        *by("a", [query(f"begin; {change}"), *run("s")], "reset client_encoding", show("app.x"), "end"))
+       for change in ("set local client_encoding = latin1", "set local standard_conforming_strings = off",
+                      "select set_config('client' || '_encoding', 'latin1', true)")},
+    "a computed name changes no statement of another client": story(
+        *((who, [parse("s", "select date '01/02/2020' - date '2020-01-01'"), SYNC]) for who in "ab"),
+        *by("a", [parse("other", "select 1"), SYNC], [query("begin; select set_config('date' || 'style', 'ISO, DMY', true)"), *run("s")], "end"),
+        ("b", run("s")), max_prepared_statements=1),
+    "a prepared COMMIT ends a failed transaction": story(
+        *by("a", "begin", "set local timezone = 'CET'", "select 1/0", [parse("s", "commit -- é"), SYNC], run("s"), "select 1")),
+    "set names": story(*by("a", "set names", show("client_encoding")), a={"client_encoding": "latin1"}),
     "lastval in a failed transaction": story(DRAW, *by("b", "begin", "select 1/0", "select lastval()", "rollback", "select lastval()")),
     "lastval of who has asked before": story(("b", "select lastval()"), DRAW, *by("b", "insert into plain values (1)", "select lastval()")),
     "first lastval where another has asked": story(DRAW, ("a", "select lastval() > 0"), *by("b", "insert into plain values (1)", "select lastval()")),
