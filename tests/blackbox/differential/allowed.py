@@ -15,16 +15,18 @@ ALLOWED = {
         "pooler tries again after `server_login_retry`. A client whose current role has been dropped or revoked can be disconnected.",
     "login-warnings":
         "Clients receive no warnings about invalid role defaults. The startup parameters `transaction_isolation`, `transaction_read_only` and "
-        "`transaction_deferrable`, which have no lasting effect, are not validated. The others are applied by `SET`, so they do not affect which"
-        " libraries are preloaded, and a missing tablespace is an error.",
+        "`transaction_deferrable`, which have no lasting effect, are not validated. The others are applied by `SET`, so they do not affect which "
+        "libraries are preloaded, a missing tablespace is an error, and `session_authorization` takes effect.",
     "role-defaults":
         "`ALTER ROLE` and `ALTER DATABASE` also change the default settings of clients that are already connected.",
     "custom-parameters":
         "A custom parameter that the session has not set can read as an empty string instead of NULL or an error, and the reverse. One whose "
         "name appears in no SQL text, value or function definition can be lost between transactions.",
     "function-reset":
-        "A function that resets a startup parameter selects the server's default until the transaction ends, or permanently for a custom "
-        "parameter or one that already had that value. If it sets the role to `none`, the startup role returns after the transaction.",
+        "A function that resets a startup parameter selects the server's default until the transaction ends, or permanently for a custom parameter, "
+        "one that already had that value, and a role that has a default for the user or database. If it sets the role to `none`, the startup role "
+        "returns after the transaction. The default of a setting such as `TimeZone` also remains if a statement later in the same pipeline has to be "
+        "prepared again.",
     "sequence-values":
         "`lastval()` and `currval()` can fail after the client has changed server connections. The first calls in a pool can return another "
         "client's value where PostgreSQL would report an error or an older value.",

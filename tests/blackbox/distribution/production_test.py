@@ -20,7 +20,7 @@ import pytest
 from harness.backups import Store
 from harness.booted import ENVIRONMENT, LESSER, SPACES, Booted, packaging_lock, typed
 from harness.lan import Switch, network_of
-from harness.manual import production_steps
+from harness.manual import manual, production_steps
 from harness.packages import run
 from harness.tree import TOOL
 from harness.waiting import wait_until
@@ -172,7 +172,9 @@ def leader(server):
 
 def create_cluster(reader):
     reader.next_block("apt install", workers=3)
-    reader.values["TOKEN"] = re.search(r"sudo pgdba node join (pgdba1\.\S+)", reader.next_block("node create"))[1]
+    join_command = re.compile(r"sudo pgdba node join (pgdba1\.\S+)")
+    assert join_command.search(reader.next_block("node create"))
+    reader.values["TOKEN"] = join_command.search(reader.run("db1", manual("sudo pgdba node token --servers 2")))[1]
     reader.next_block("node join")
     status = reader.next_block("pgdba status")
     assert re.search(r"prod +healthy", status) and status.count("quorum_standby") == 2
