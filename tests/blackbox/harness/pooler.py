@@ -1,5 +1,6 @@
 """A PostgreSQL and a pooler of its own in front of it, for tests of the pooler."""
 import contextlib
+import itertools
 import os
 import pathlib
 import re
@@ -213,6 +214,22 @@ class Pooler(Server):
     def value(self, sql="select 1", **where):
         with self.connect(**where) as connection:
             return connection.execute(sql).fetchone()[0]
+
+
+@contextlib.contextmanager
+def poolers_with_one_connection(postgres):
+    """Yields a function that starts a pooler in transaction mode for the users joe, admin and ann."""
+    with open_folder() as directory, contextlib.ExitStack() as stack:
+        numbers = itertools.count()
+
+        def make(entry="", **settings):
+            made = Pooler(directory, {"*": f"host=127.0.0.1 port={postgres.port} {entry}"}, '"joe" ""\n"admin" ""\n"ann" ""\n', f"pooler-{next(numbers)}",
+                          login={"user": "joe", "dbname": "test"},
+                          **{"pool_mode": "transaction", "default_pool_size": 1, "server_tls_sslmode": "disable", **settings})
+            stack.callback(made.quit)
+            return made.start()
+
+        yield make
 
 
 class PgBouncer(Pooler):
