@@ -24,20 +24,63 @@ namespace pgdba::deploy {
 namespace {
 
 constexpr const char* kRestoreWork = "/restore";
+constexpr const char* kSettings = "pgbackrest.conf";
 
 bool is_restored_entry(const std::string& name) {
   return name != "lock" && "/" + name != kRestoreWork;
 }
 
-// A killed restore leaves only its directory, not a cluster. The work directory identifies it, and is removed last.
+bool is_work_a_link(const std::string& root) {
+  return os::real_path(root + kRestoreWork) != os::real_path(root) + kRestoreWork;
+}
+
+// Whether the work directory has settings that a restore wrote there. A copy of them, or a link to them, names another
+// directory.
+bool has_own_settings(const std::string& root) {
+  const std::string settings = os::read_file(root + kRestoreWork + "/" + kSettings).value_or("");
+  if (!settings.starts_with("# Written by pgdba")) return false;
+  constexpr std::string_view kKey = "\nlock-path=";
+  const size_t key = settings.find(kKey);
+  const size_t end = settings.find(std::string(kRestoreWork) + "/lock\n", key);
+  if (end == std::string::npos) return false;
+  const size_t begin = key + kKey.size();
+  return os::real_path(settings.substr(begin, end - begin)) == os::real_path(root);
+}
+
+// Whether the directory has only what a restore creates before those settings.
+bool precedes_settings(const std::string& root) {
+  const auto is_early_file = [](const std::string& name) {
+    return name == "store.crt" ||
+           (name.ends_with(".tmp") && (name.starts_with("store.crt.") || name.starts_with(kSettings)));
+  };
+  int error = 0;
+  return os::list_folder(root) == std::vector<std::string>{"lock", "restore"} && !is_work_a_link(root) &&
+         std::ranges::all_of(os::list_folder(root + kRestoreWork, &error), is_early_file) && error == 0;
+}
+
+// The settings identify an unfinished restore, so they are removed last. The lock file remains.
+void remove_restored_files(const std::string& root) {
+  const auto remove_entries = [](const std::string& directory, const auto& is_removed) {
+    for (const std::string& name : os::list_folder(directory)) {
+      if (is_removed(name)) backup::remove_restored_tree(fmt::format("{}/{}", directory, name));
+    }
+    return std::ranges::none_of(os::list_folder(directory), is_removed);
+  };
+  const std::string work = root + kRestoreWork;
+  if (!remove_entries(root, is_restored_entry)) return;
+  if (is_work_a_link(root) || remove_entries(work, [](const std::string& name) { return name != kSettings; }))
+    backup::remove_restored_tree(work);
+}
+
+std::string leftover_in(const std::string& root) {
+  return "the files of an unfinished restore in " + root;
+}
+
+// A killed restore leaves only its directory, not a cluster.
 void remove_leftover(const std::string& root) {
   if (!has_unfinished_restore(root)) return;
-  auto lock = os::FileLock::take(root + "/lock", 1s);
-  if (!lock || !has_unfinished_restore(root)) return;
-  for (const std::string& name : os::list_folder(root)) {
-    if (is_restored_entry(name)) backup::remove_restored_tree(root + "/" + name);
-  }
-  if (std::ranges::none_of(os::list_folder(root), is_restored_entry)) backup::remove_restored_tree(root + kRestoreWork);
+  const auto lock = os::FileLock::take(root + "/lock", 1s);
+  if (lock && has_unfinished_restore(root)) remove_restored_files(root);
 }
 
 // With --repo, the original cluster is not identified, and can be any of them.
@@ -70,13 +113,15 @@ Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   if (!root) return tl::unexpected(root.error());
   if (auto problem = problem_with_root(*root))
     return give_up(Exit::usage, fmt::format("{} {}", *root, *problem), "another --data-dir");
+  bool would_be_emptied = false;
   {
     const os::ActAs act(request.identity);
     if (os::exists(cluster_file_path(*root))) return name_is_taken(wanted.name);
+    would_be_emptied = context.progress.dry_run() && has_unfinished_restore(*root);
     if (!context.progress.dry_run()) remove_leftover(*root);
   }
   // As the caller: it reads the caller's list of clusters.
-  auto made = plan_up(context, wanted, *root, request.identity);
+  auto made = plan_up(context, wanted, *root, request.identity, would_be_emptied);
   if (!made) return tl::unexpected(made.error());
   if (!made->is_new) return name_is_taken(wanted.name);
   if (made->cluster.pg_major != major && has_own_programs)
@@ -91,6 +136,7 @@ Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
                    os::install_hint(os::Package::postgres, major) + "   or the same command with --pg-bin-dir DIR");
   if (auto free = check_ports(Machine(made->cluster)); !free)
     return give_up(free.error().exit, free.error().text, "the same command without --port-offset");
+  if (would_be_emptied) context.progress.plan(fmt::format("would delete {}\n", leftover_in(*root)));
   return made->cluster;
 }
 
@@ -138,19 +184,11 @@ Failure why_no_recovery(const Error& error, const backup::RecoveryTarget& target
 }  // namespace
 
 bool has_unfinished_restore(const std::string& root) {
-  const std::string settings = os::read_file(root + kRestoreWork + "/pgbackrest.conf").value_or("");
-  if (!settings.starts_with("# Written by pgdba") || os::exists(cluster_file_path(root))) return false;
-  // A copy of this file, or a link to it, names another directory.
-  constexpr std::string_view kKey = "\nlock-path=";
-  const size_t key = settings.find(kKey);
-  const size_t end = settings.find(std::string(kRestoreWork) + "/lock\n", key);
-  if (end == std::string::npos) return false;
-  const size_t begin = key + kKey.size();
-  return os::real_path(settings.substr(begin, end - begin)) == os::real_path(root);
+  return !os::exists(cluster_file_path(root)) && (has_own_settings(root) || precedes_settings(root));
 }
 
 Done purge_unfinished_restore(Context& context, const std::string& root) {
-  const std::string what = "the files of an unfinished restore in " + root;
+  const std::string what = leftover_in(root);
   if (context.progress.dry_run()) {
     context.progress.plan(fmt::format("would delete {}\n", what));
     return Exit::done;
@@ -196,8 +234,8 @@ Outcome<backup::Restored> restore_as_processes(Context& context, RestoreRequest 
       return give_up(Exit::refused, "another command has created a cluster in " + cluster->root);
     restored = make_cluster(context, request, *cluster);
     if (!restored) {
-      for (const std::string& name : os::list_folder(cluster->root))
-        backup::remove_restored_tree(cluster->root + "/" + name);
+      remove_restored_files(cluster->root);
+      if (!os::exists(cluster->root + kRestoreWork)) (void)os::remove_durably(cluster->root + "/lock");
       return tl::unexpected(why_no_recovery(restored.error(), request.order.target));
     }
   }

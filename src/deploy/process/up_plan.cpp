@@ -180,12 +180,12 @@ Outcome<void> check_ports(const Machine& machine) {
 }
 
 Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const std::string& root,
-                        const os::Identity& identity) {
+                        const os::Identity& identity, bool assume_empty) {
   auto found = read_cluster_file(root);
   if (!found && found.error().code == Errc::denied && identity.dropped) return tl::unexpected(closed_to(identity, root));
   if (!found && found.error().code != Errc::not_found) return tl::unexpected(as_failure(found.error()));
   if (!found) {
-    if (!folder_is_free(root)) {
+    if (!assume_empty && !folder_is_free(root)) {
       return give_up(Exit::refused, fmt::format("{} is not empty and does not contain a pgdba cluster", root),
                      "pgdba up --data-dir DIR   with an empty or new directory");
     }

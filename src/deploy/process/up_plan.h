@@ -26,9 +26,10 @@ struct UpPlan {
   bool is_new = false;
   bool etcd_is_new = false;  // also of a cluster that a restore has made
 };
-// The cluster that is in this folder, if the options agree with it, or a plan for a new one.
+// The cluster that is in this folder, if the options agree with it, or a plan for a new one. A new cluster needs an
+// empty directory; with `assume_empty`, that is not checked.
 Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const std::string& root,
-                        const os::Identity& identity);
+                        const os::Identity& identity, bool assume_empty = false);
 
 // Every port of what does not run yet is free, or held by a process of this very cluster.
 Outcome<void> check_ports(const Machine& machine);

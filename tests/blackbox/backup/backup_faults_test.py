@@ -7,6 +7,7 @@ import re
 import shutil
 import signal
 import subprocess
+import time
 
 import pytest
 
@@ -289,6 +290,86 @@ def test_down_deletes_the_files_of_an_interrupted_restore(make_cluster):
         assert settings.exists()
     finally:
         shutil.rmtree(directory, ignore_errors=True)
+
+
+def kill_restore(cluster, name, *options):
+    """Kills a restore that has written its settings, and returns its directory."""
+    running = cluster.popen("restore", "--to", "latest", "--as", name, *options, start_new_session=True)
+    try:
+        directory = next(match[1] for line in running.stderr if (match := re.search(rf"as the new cluster {name} in (\S+)", line)))
+        wait_until("the restore has begun", 60, lambda: os.path.exists(f"{directory}/restore/pgbackrest.conf"), every=0.001)
+    finally:
+        os.killpg(running.pid, signal.SIGKILL)
+        running.communicate()
+    return pathlib.Path(directory)
+
+
+def test_a_restore_is_repeated_after_a_kill_during_its_first_write(make_cluster):
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    enable(cluster)
+    name = f"{cluster.name}-copy"
+    restore, purge = ("restore", "--to", "latest", "--as", name), ("down", "--name", name, "--purge", "--yes")
+
+    def kill_early():
+        directory = kill_restore(cluster, name)
+        for path in (*directory.iterdir(), *directory.glob("restore/*")):
+            if str(path.relative_to(directory)) not in ("lock", "restore", "restore/pgbackrest.conf"):
+                subprocess.run(["rm", "-rf", path], check=True)
+        (directory / "restore/pgbackrest.conf").rename(directory / "restore/pgbackrest.conf.1234.tmp")
+        return directory
+
+    directory = kill_early()
+    try:
+        for foreign in (directory / "notes", directory / "restore/notes"):
+            foreign.touch()
+            cluster.run(*purge, code=2)
+            cluster.run(*restore, code=3)
+            foreign.unlink()
+        cluster.run(*purge)
+        assert not directory.exists()
+
+        kill_early()
+        assert "would delete the files of an unfinished restore" in cluster.run(*restore, "--dry-run").out
+        assert (directory / "restore/pgbackrest.conf.1234.tmp").exists()
+        cluster.run(*restore, seconds=200)
+        cluster.run(*purge)
+    finally:
+        cluster.run(*purge, code=None)
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+def test_a_link_to_an_unfinished_restore_does_not_make_a_directory_one(make_cluster):
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    enable(cluster)
+    name = f"{cluster.name}-copy"
+    real, link, other = (pathlib.Path(cluster.base, each) for each in ("real", "link", "other"))
+    for directory in (real, other):
+        directory.mkdir(mode=0o700)
+    link.symlink_to(real)
+    (other / "restore").symlink_to(real / "restore")
+    (other / "notes").touch()
+    subprocess.run(["chown", "-R", f"--reference={cluster.primary().data}", real, other], check=True)
+    kill_restore(cluster, name, "--data-dir", str(link))
+    restore = ("restore", "--to", "latest", "--as", name, "--data-dir")
+    try:
+        cluster.run(*restore, str(other), code=3)
+        assert (other / "notes").exists() and (real / "restore/pgbackrest.conf").exists()
+        cluster.run(*restore, str(real), seconds=200)
+    finally:
+        cluster.run("down", "--name", name, "--purge", "--yes", code=None)
+
+
+def test_status_shows_a_backup_that_follows_a_switchover(make_cluster):
+    cluster = make_cluster(nodes=2)
+    cluster.up()
+    enable(cluster)
+    for _ in range(3):
+        cluster.run("cluster", "switchover", "--yes")
+        started = int(time.time())
+        backup(cluster)
+        assert cluster.run("status", "-o", "json", code=None).json()["backup"]["newest_backup"] >= started
 
 
 def test_the_export_command_stops_if_the_restored_cluster_is_missing(make_cluster):
