@@ -213,7 +213,7 @@ struct Leftovers {
   References wanted;                      // names whose definitions are read before that query
   UncheckedCalls unchecked;
   TransactionTexts texts;
-  bool runs_plans = false;                // its transaction has made an unchecked call of a function that caches plans
+  bool runs_plans = false;                // its transaction has made an unchecked call with Behavior::caches_constants
   bool defines = false;                   // its transaction has run DDL
   bool hinders_queries = false;           // the session query has to override settings
   size_t session_queries = 0;

@@ -6,6 +6,7 @@
 
 #include "base/text.h"
 #include "pool/session/parameters.h"
+#include "pool/sql/parser_dependence.h"
 #include "wire/pg_parse.h"
 
 namespace pgdba::pool {
@@ -251,6 +252,7 @@ void CatalogQuery::read_definition(const std::string& name, std::optional<Use> u
     default: break;
   }
   definition.has_other_function = source.behavior.caches_plans = true;
+  if (kind == 'o' || body_depends_on_settings(text)) source.behavior.caches_constants = true;
   read_source(source, text, kind == 's' ? Language::sql : kind == 'g' ? Language::plpgsql : Language::other, utf8_);
 }
 

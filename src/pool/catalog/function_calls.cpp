@@ -6,6 +6,7 @@
 #include "base/text.h"
 #include "pool/catalog/catalog_reader.h"
 #include "pool/relay/relay_text.h"
+#include "pool/sql/parser_dependence.h"
 
 namespace pgdba::pool {
 
@@ -116,7 +117,7 @@ void FunctionCalls::resolve(Client& client, Traces& traces, const References* re
     ++server.left.unchecked.transaction;
   }
   traces.kinds = (traces.kinds & ~trace::function) | trace::call;
-  if (any(&Behavior::caches_plans)) server.left.runs_plans = true;
+  if (any(&Behavior::caches_constants)) server.left.runs_plans = true;
   for (const Name& name : names_) {
     reader.note_unchecked(server, name.key, name.summary);
     if (name.summary != nullptr) apply(client, (*name.summary)->behavior, traces);

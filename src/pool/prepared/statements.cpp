@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "pool/sql/parser_dependence.h"
+
 namespace pgdba::pool {
 
 std::array<char, kServerNameSize + 1> server_name_of(const StatementId& id) {

@@ -4,6 +4,7 @@
 
 #include "base/sql_lexer.h"
 #include "pool/session/session_query.h"
+#include "pool/sql/parser_dependence.h"
 #include "pool/sql/traces.h"
 
 namespace pgdba::pool {

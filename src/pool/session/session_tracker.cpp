@@ -14,6 +14,7 @@
 #include "pool/servers/connector.h"
 #include "pool/servers/replica_reads.h"
 #include "pool/session/sequence_values.h"
+#include "pool/sql/parser_dependence.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
@@ -48,6 +49,8 @@ void SessionTracker::suspect(Client& client, Traces traces, const References* re
     traces.add(*client.session.prepared_traces);
     references = nullptr;
   }
+  // The arguments of EXECUTE are not examined, and can be the name for a local set_config().
+  if ((traces.kinds & trace::executes) != 0 && (traces.kinds & trace::path) != 0) traces.kinds |= parser_kinds("all");
   if ((traces.kinds & trace::deallocates) != 0 && client.rewrite) server.naming.forgets = true;
   if ((traces.kinds & trace::function) != 0)
     use<FunctionCalls>().resolve(client, traces, (traces.kinds & trace::prepared) == 0 ? references : nullptr);
@@ -106,7 +109,10 @@ void SessionTracker::note_plans(Server& server, const ParameterSet& settings, ui
 void SessionTracker::suspect_bound(Client& client, Traces traces, const Statement* statement, std::string_view values) {
   if ((traces.kinds & (trace::settings | trace::function | trace::path)) != 0 &&
       ((traces.kinds & trace::path) != 0 || values.find('.') != std::string_view::npos)) {
-    const wire::BindValues bound = wire::parse_bind_values(values).value_or(wire::BindValues{});
+    auto parsed = wire::parse_bind_values(values);
+    // Only the beginning of a large Bind is here.
+    if (!parsed && (traces.kinds & trace::path) != 0) traces.kinds |= parser_kinds("all");
+    const wire::BindValues bound = std::move(parsed).value_or(wire::BindValues{});
     for (const wire::Value& value : bound.values) {
       if (value) traces.guess_within(*value);
       if (!value || value->size() > 127) continue;

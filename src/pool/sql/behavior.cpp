@@ -227,6 +227,7 @@ void Behavior::add(const Behavior& more) {
   defines = defines || more.defines;
   unverifiable = unverifiable || more.unverifiable;
   caches_plans = caches_plans || more.caches_plans;
+  caches_constants = caches_constants || more.caches_constants;
 }
 
 bool Behavior::may_write() const {

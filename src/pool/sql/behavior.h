@@ -42,6 +42,7 @@ struct Behavior {
   bool defines = false;                 // it spells out DDL for permanent objects
   bool unverifiable = false;            // it runs compiled code or a foreign server's, which could write
   bool caches_plans = false;
+  bool caches_constants = false;  // those plans depend on the settings that PostgreSQL reads while parsing
 
   void add(const Behavior& more);
   [[nodiscard]] bool may_write() const;

@@ -5,6 +5,7 @@
 
 #include "pool/sql/builtin_functions.h"
 #include "pool/sql/call_finder.h"
+#include "pool/sql/parser_dependence.h"
 
 namespace pgdba::pool {
 

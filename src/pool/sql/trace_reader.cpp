@@ -1,7 +1,6 @@
 // Reads a text token by token, for the few texts that the filter in traces.cpp cannot rule out.
 #include <algorithm>
 #include <array>
-#include <span>
 #include <utility>
 
 #include "base/sql_lexer.h"
@@ -9,6 +8,7 @@
 #include "pool/sql/builtin_functions.h"
 #include "pool/sql/call_finder.h"
 #include "pool/sql/do_block.h"
+#include "pool/sql/parser_dependence.h"
 #include "pool/sql/traces.h"
 
 namespace pgdba::pool {
@@ -371,16 +371,6 @@ class Reading {
       add_call(token, word, found_);
   }
 
-  // Whether the next argument is a parameter, whose value is examined at the Bind, or begins with a custom prefix.
-  static bool is_bound_or_custom(Lexer ahead) {
-    Token token = ahead.next();
-    if (token.kind == Token::Kind::string) return token.text.find('.') != token.text.npos && ahead.peek().is('|');
-    if (!token.text.starts_with('$')) return false;
-    do token = ahead.next();
-    while (token.kind == Token::Kind::number || token.is(':') || token.is_any({"text", "varchar"}));
-    return token.is(',');
-  }
-
   // set_config(name, value, is_local)
   void set_config() {
     Lexer ahead = lexer_;
@@ -403,7 +393,7 @@ class Reading {
     if (last.is("true") && before_last.is(',')) {  // not the end of an expression
       if (!named || moves_names(lower(setting.text))) found_.kinds |= trace::path;
       if (named) found_.kinds |= parser_kinds(lower(setting.text));
-      if (!named && !is_bound_or_custom(lexer_)) found_.kinds |= parser_kinds("all");
+      if (!named && !is_bound_or_custom_name(lexer_)) found_.kinds |= parser_kinds("all");
       return;
     }
     if (!named) {
@@ -461,25 +451,6 @@ Traces traces_of(std::string_view text, bool cut, sql::Quoting quoting) {
   if (cut) traces.kinds |= trace::anything;
   if (cut) traces.databases.clear();  // half a name may be another database's
   return traces;
-}
-
-uint32_t parser_kinds(std::string_view setting) {
-  const auto lexer_settings = std::span(kParserSettings).first(kLexerSettings);
-  if (setting == "all" || std::ranges::count(lexer_settings, setting) != 0) return trace::parser | trace::lexer;
-  return is_read_by_parser(setting) ? trace::parser : 0;
-}
-
-bool depends_on_settings(std::string_view text) {
-  if (std::ranges::any_of(text, [](char c) { return c == '\\' || static_cast<unsigned char>(c) >= 0x80; })) return true;
-  // The constants of other commands are interpreted when they are executed.
-  bool analyzed = false, constants = false;
-  Lexer lexer(text);
-  for (Token before, token = lexer.next(); !token.is_end(); before = token, token = lexer.next()) {
-    analyzed = analyzed || token.is_any({"select", "insert", "update", "delete", "merge", "values", "call"});
-    const bool compares_null = (token.is("null") && (before.is('=') || before.is('('))) || before.is("null");
-    constants = constants || token.kind == Token::Kind::string || (compares_null && text.find('=') != text.npos);
-  }
-  return analyzed && constants;
 }
 
 std::string deallocated_name(std::string_view text) {

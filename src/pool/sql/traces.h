@@ -99,14 +99,10 @@ bool may_leave_traces(std::string_view sql);
 bool part_may_leave_traces(std::string_view part);
 // For the few others. `cut`: more of it follows, which may be anything.
 Traces traces_of(std::string_view text, bool cut = false, sql::Quoting quoting = sql::Quoting::unknown);
-// False if the text has the same meaning under all values of the settings that PostgreSQL reads while parsing.
-bool depends_on_settings(std::string_view text);
 // False: by its words it takes no value from a sequence.
 bool may_draw(std::string_view sql);
 // Identifies a statement that may draw from a sequence by its beginning; never 0.
 uint32_t draw_key(std::string_view sql);
-// The kinds `parser` and `lexer` for a change of this setting, or of "all".
-uint32_t parser_kinds(std::string_view setting);
 // The text is DEALLOCATE and one name, which it gives; else empty.
 std::string deallocated_name(std::string_view text);
 

@@ -5,7 +5,8 @@ import psycopg
 import pytest
 
 from harness.lossy_cluster import lossy_cluster
-from harness.server_traffic import PROTOCOLS, measure, requests_for, steady_traffic
+from harness.server_traffic import PROTOCOLS, measure, requests_for, steady_traffic, wait_unchecked
+from harness.waiting import wait_until
 
 TIMES = 10
 SCHEMA = """
@@ -28,6 +29,8 @@ SCHEMA = """
         return id;
     end$$;
     create function set_locally() returns text language plpgsql as $$begin set local work_mem = '5MB'; return set_config('app.tenant', 'a', true); end$$;
+    create function tenant() returns text language sql stable as $$select nullif(current_setting('app.tenant', true), '')$$;
+    create function midnight() returns int language plpgsql as $$begin return extract(epoch from timestamptz '1970-01-01'); end$$;
     create function update_row(id int) returns void language plpgsql as 'begin update items set amount = amount + 1 where n = id; end';
     create function set_parameter() returns text language plpgsql as $$begin return set_config('app.tenant', 'a', false); end$$;
     create function set_by_command() returns void language plpgsql as $$begin set work_mem = '5MB'; end$$;
@@ -93,6 +96,32 @@ NOTHING_ADDED = {
 @pytest.mark.parametrize("name", NOTHING_ADDED)
 def test_nothing_is_added(expect, name):
     expect(NOTHING_ADDED[name], adds_nothing(TIMES * len(NOTHING_ADDED[name])))
+
+
+def set_from_json(name, value):
+    return f"""select set_config(el->>0, el->>1, true) from json_array_elements('[["{name}", "{value}"]]') el"""
+
+
+def test_a_computed_name_discards_only_plans_that_can_have_constants(lossy):
+    with lossy.pooler(DATABASES, workers=1, default_pool_size=1) as pooler, pooler.wire() as first, pooler.wire() as second:
+        def alternate(sql, settings):
+            """The results of two clients, and the number of DISCARD PLANS between them."""
+            recording = lossy.relay.arm(number=0)
+            results = []
+            for client, setting in [*zip((first, second), settings)] * 2:
+                client.sql("begin")
+                client.sql(set_from_json(*setting))
+                results.append(client.sql(sql)[0][0])
+                client.sql("commit")
+            lossy.relay.disarm()
+            return results, [message.sql for message in recording.passed].count(b"DISCARD PLANS")
+
+        tenants, zones = [("app.tenant", "a"), ("app.tenant", "b")], [("timezone", "UTC"), ("timezone", "Asia/Tokyo")]
+        wait_until("no plans are discarded", 20, lambda: alternate("select tenant()", tenants) == (["a", "b"] * 2, 0), every=0.02)
+        wait_unchecked(lossy.relay, first, "select midnight()")
+        alternate("select midnight()", zones)  # the first client may have its own earlier plan
+        results, discards = alternate("select midnight()", zones)
+        assert results == ["0", "-32400"] * 2 and discards == 4
 
 
 def test_a_writing_block_needs_no_additional_round_trip(expect):

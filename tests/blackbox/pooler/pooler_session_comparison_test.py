@@ -58,6 +58,7 @@ LOCKS = "select count(*) from pg_locks where locktype = 'advisory' and pid = pg_
 TENANT = {"options": "-c search_path=tenant,public -c app.tenant=7", "TimeZone": "asia/tokyo"}
 OF_TENANT = show("search_path", "app.tenant", "TimeZone")
 ALIKE = [parse("s", "select * from alike"), *run("s")]
+SHARED_DATE = [(who, [parse("s", "select date '01/02/2020' - date '2020-01-01'"), SYNC]) for who in "ab"]
 KEYWORDS = [f"{word}.x" for word in ("session", "local", "transaction", "role", "schema", "names", "constraints")]
 # In each of them one client found what the other had left, lost its own, or got an error for the other's sake.
 STORIES = {
@@ -85,12 +86,20 @@ STORIES = {
        for change in ("set local client_encoding = latin1", "set local standard_conforming_strings = off",
                       "select set_config('client' || '_encoding', 'latin1', true)")},
     "a computed name changes no statement of another client": story(
-        *((who, [parse("s", "select date '01/02/2020' - date '2020-01-01'"), SYNC]) for who in "ab"),
+        *SHARED_DATE,
         *by("a", [parse("other", "select 1"), SYNC], [query("begin; select set_config('date' || 'style', 'ISO, DMY', true)"), *run("s")], "end"),
         ("b", run("s")), max_prepared_statements=1),
     "an update of pg_settings changes no statement of another client": story(
-        *((who, [parse("s", "select date '01/02/2020' - date '2020-01-01'"), SYNC]) for who in "ab"),
+        *SHARED_DATE,
         *by("a", [parse("other", "select 1"), SYNC], [query("begin; update pg_settings set setting = 'DMY' where name = 'DateStyle'"), *run("s")], "abort"),
+        ("b", run("s")), max_prepared_statements=1),
+    "an executed name changes no statement of another client": story(
+        *SHARED_DATE, *by("a", [parse("other", "select 1"), SYNC], "prepare p as select set_config($1, $2, true)",
+                          [*unsynced("execute p('datestyle', 'DMY')"), *run("s")], "deallocate p"),
+        ("b", run("s")), max_prepared_statements=1),
+    "a name in a large Bind changes no statement of another client": story(
+        *SHARED_DATE,
+        ("a", [parse("other", "select set_config($1, $2, true), length($3)"), bind("other", "datestyle", "DMY", "x" * 300_000), execute(), *run("s")]),
         ("b", run("s")), max_prepared_statements=1),
     "a prepared COMMIT ends a failed transaction": story(
         *by("a", "begin", "set local timezone = 'CET'", "select 1/0", [parse("s", "commit -- é"), SYNC], run("s"), "select 1")),

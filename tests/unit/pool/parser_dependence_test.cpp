@@ -1,0 +1,40 @@
+#include "pool/sql/parser_dependence.h"
+
+#include <gtest/gtest.h>
+
+#include <string>
+
+#include "pool/sql/traces.h"
+
+namespace pgdba::pool {
+namespace {
+
+bool changes_parser(const std::string& name) {
+  return (traces_of("select set_config(" + name + ", $2, true) from t").kinds & trace::parser) != 0;
+}
+
+TEST(ParserDependence, ABoundOrCustomNameChangesNoParserSetting) {
+  for (const char* name : {"$1", "$1::text", "($1)::text", "cast($1 as text)", "$1::varchar(99)", "'app.' || $1",
+                           "'app.'::text || k", "concat('app.', $1::text)", "format('app.%s', k)"})
+    EXPECT_FALSE(changes_parser(name)) << name;
+}
+
+TEST(ParserDependence, AnyOtherComputedNameCanChangeOne) {
+  for (const char* name : {"k", "text", "el->>0", "$1 || 'zone'", "($1)::json->>0", "'time' || $1", "'timezone'::text",
+                           "concat('time', 'zone')", "format('%s', 'timezone', '.')", "format('%2$s%.', k)",
+                           "replace('app.x', 'app.x', k)", "lower($1)", "\"$1\""})
+    EXPECT_TRUE(changes_parser(name)) << name;
+}
+
+TEST(ParserDependence, ABodyDependsOnSettingsThroughItsConstants) {
+  for (const char* body : {"select '01/02/2020'::date", "select $$-1 2:03$$::interval", "return 'Today';",
+                           "select 'to'\n'day'::date", "select '[now,)'::tstzrange", "select '{a,Null}'::text[]",
+                           "select x = (null)", "select (null) = x", "select 'a'::xml", "select 'a\\b'"})
+    EXPECT_TRUE(body_depends_on_settings(body)) << body;
+  for (const char* body : {"begin return $1 + 1; end", "select nullif(current_setting('jwt.claims.id', true), '')",
+                           "begin x := null; if y is null then raise 'unknown'; end if; return now(); end"})
+    EXPECT_FALSE(body_depends_on_settings(body)) << body;
+}
+
+}  // namespace
+}  // namespace pgdba::pool
