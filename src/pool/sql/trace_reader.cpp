@@ -382,7 +382,7 @@ class Reading {
     value.next();
     if (lower(setting.text).ends_with("transaction_read_only")) read_only_value(ahead);
     const bool resets = value.next().is("null");
-    int depth = 1;
+    int depth = setting.is('(') ? 2 : 1;
     Token last = setting, before_last;
     for (Token token = ahead.next(); token.kind != Token::Kind::end; token = ahead.next()) {
       if (token.is('(')) ++depth;
