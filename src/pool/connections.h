@@ -213,7 +213,7 @@ struct Leftovers {
   References wanted;                      // names whose definitions are read before that query
   UncheckedCalls unchecked;
   TransactionTexts texts;
-  bool runs_plans = false;                // its transaction has made an unchecked call with Behavior::caches_constants
+  uint32_t plan_kinds = 0;                // of trace::parsing, those that affect the plans of its unchecked calls
   bool defines = false;                   // its transaction has run DDL
   bool hinders_queries = false;           // the session query has to override settings
   size_t session_queries = 0;

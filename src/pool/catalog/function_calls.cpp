@@ -13,8 +13,7 @@ namespace pgdba::pool {
 namespace {
 
 // These have the same meaning in a function as in the client's own text.
-constexpr uint32_t kInherited =
-    trace::draws | trace::writes | trace::releases | trace::parser | trace::lexer | trace::path;
+constexpr uint32_t kInherited = trace::draws | trace::writes | trace::releases | trace::parsing | trace::path;
 // Only the complete check can follow these.
 constexpr uint32_t kUnnamedSettings = trace::settings | trace::resets | trace::defaults;
 constexpr uint32_t kOutsideCatalog = trace::temporary | trace::creates | trace::executes;
@@ -117,7 +116,8 @@ void FunctionCalls::resolve(Client& client, Traces& traces, const References* re
     ++server.left.unchecked.transaction;
   }
   traces.kinds = (traces.kinds & ~trace::function) | trace::call;
-  if (any(&Behavior::caches_constants)) server.left.runs_plans = true;
+  if (any(&Behavior::caches_plans)) server.left.plan_kinds |= trace::parser;
+  if (any(&Behavior::caches_constants)) server.left.plan_kinds |= trace::parsing;
   for (const Name& name : names_) {
     reader.note_unchecked(server, name.key, name.summary);
     if (name.summary != nullptr) apply(client, (*name.summary)->behavior, traces);
@@ -148,8 +148,7 @@ bool FunctionCalls::others_are_harmless(Server& server) {
       const auto known = unchecked.calls.find(name.key);
       if (known != unchecked.calls.end() && known->second.transaction == unchecked.transaction) continue;
       const Behavior* behavior = name.summary != nullptr ? &(*name.summary)->behavior : nullptr;
-      if (behavior != nullptr &&
-          (behavior->dynamic || (behavior->kinds & kState & ~(trace::parser | trace::lexer)) != 0))
+      if (behavior != nullptr && (behavior->dynamic || (behavior->kinds & kState & ~trace::parsing) != 0))
         harmless = false;
       use<CatalogReader>().note_unchecked(server, name.key, name.summary);
     }

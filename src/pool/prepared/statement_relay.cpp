@@ -82,7 +82,7 @@ Step StatementRelay::wait_for_description(Server& server) {
 bool StatementRelay::has_other_settings(const Server& server, const Statement& statement) const {
   if (!statement.parser) return false;
   const auto& current = parameters_.parser_settings(*server.client->session.parameters);
-  return (server.left.traces.kinds & trace::parser) != 0 ||
+  return (server.left.traces.kinds & trace::parsing) != 0 ||
          (current != statement.parser && current->key != statement.parser->key);
 }
 
@@ -169,7 +169,7 @@ void StatementRelay::describe_hidden(Server& server, std::string_view name) {
 
 // The running transaction may have changed a setting that the statement's meaning depends on.
 bool StatementRelay::settings_unknown(const Server& server, const Statement& statement) {
-  return statement.parser && (server.left.traces.kinds & (trace::parser | trace::function)) != 0;
+  return statement.parser && (server.left.traces.kinds & (trace::parsing | trace::function)) != 0;
 }
 
 // Behind a client's Parse.

@@ -166,7 +166,7 @@ std::optional<LostTransaction> describe_loss(const Server& server, const Paramet
   lost.subject.server = server.traits;
   lost.subject.standard_strings = space.parser_settings(*lost.parameters)->values[1] != "off";
   if (lost.outcome == Outcome::presumed_read && guard.journal.complete()) {
-    const bool changes_parser = (server.left.traces.kinds & trace::parser) != 0;
+    const bool changes_parser = (server.left.traces.kinds & trace::parsing) != 0;
     const sql::Quoting quoting =
         changes_parser ? sql::Quoting::unknown : space.parser_settings(*lost.parameters)->quoting;
     lost.subject.statements = source_of(requests_in_doubt(guard), lost.names_before, quoting, has_utf8_session(server));

@@ -43,7 +43,7 @@ inline bool has_utf8_session(const Server& server) {
 
 // For the client's next request. An unanswered one may be changing the settings.
 inline sql::Quoting quoting_of(const ParameterSpace& space, const Server& server) {
-  const bool changes = !server.requests.empty() && (server.left.traces.kinds & (trace::parser | trace::function)) != 0;
+  const bool changes = !server.requests.empty() && (server.left.traces.kinds & (trace::parsing | trace::function)) != 0;
   return changes ? sql::Quoting::unknown : space.parser_settings(*server.client->session.parameters)->quoting;
 }
 

@@ -144,7 +144,7 @@ void Assignment::unlink(Server& server) {
   server.guard.journal.reset();
   if (server.left.traces.kinds != 0) [[unlikely]] {
     server.left.traces = {};
-    server.left.runs_plans = false;
+    server.left.plan_kinds = 0;
   }
   if (!server.ours.portal_resets.empty()) [[unlikely]] server.ours.portal_resets.clear();
   want_input(*client, true);

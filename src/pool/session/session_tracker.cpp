@@ -54,7 +54,8 @@ void SessionTracker::suspect(Client& client, Traces traces, const References* re
   if ((traces.kinds & trace::deallocates) != 0 && client.rewrite) server.naming.forgets = true;
   if ((traces.kinds & trace::function) != 0)
     use<FunctionCalls>().resolve(client, traces, (traces.kinds & trace::prepared) == 0 ? references : nullptr);
-  if (server.left.runs_plans) note_plans(server, *client.session.parameters, traces.kinds | server.left.traces.kinds);
+  if (const uint32_t relevant = server.left.plan_kinds; relevant != 0)
+    note_plans(server, *client.session.parameters, (traces.kinds | server.left.traces.kinds) & relevant);
   for (const std::string& name : traces.settings) client.pool->custom_parameters.learn(name);
   if ((traces.kinds & trace::settings) != 0)
     traces.settings.insert(traces.settings.end(), traces.guesses.begin(), traces.guesses.end());
@@ -102,7 +103,7 @@ void SessionTracker::note_plans(Server& server, const ParameterSet& settings, ui
   constexpr size_t kSeveral = 2;
   const size_t current = parameters_.parser_settings(settings)->hash;
   size_t& plans = server.left.function_plans;
-  plans = (plans == 0 || plans == current) && (kinds & trace::parser) == 0 ? current : kSeveral;
+  plans = (plans == 0 || plans == current) && (kinds & trace::parsing) == 0 ? current : kSeveral;
 }
 
 // The same for a Bind, whose values may hold the name of a setting.
@@ -111,7 +112,9 @@ void SessionTracker::suspect_bound(Client& client, Traces traces, const Statemen
       ((traces.kinds & trace::path) != 0 || values.find('.') != std::string_view::npos)) {
     auto parsed = wire::parse_bind_values(values);
     // Only the beginning of a large Bind is here.
-    if (!parsed && (traces.kinds & trace::path) != 0) traces.kinds |= parser_kinds("all");
+    if (!parsed && (traces.kinds & trace::path) != 0) traces.kinds |= trace::lexer;
+    if ((traces.kinds & trace::parsing) == trace::lexer && mentions_parser_setting(values))
+      traces.kinds |= trace::parser;
     const wire::BindValues bound = std::move(parsed).value_or(wire::BindValues{});
     for (const wire::Value& value : bound.values) {
       if (value) traces.guess_within(*value);
@@ -196,7 +199,7 @@ std::vector<std::string> SessionTracker::unlisted_settings(const Server& server,
 void SessionTracker::ask_session(Server& server, uint32_t unknown) {
   const Traces& traces = server.left.asked = std::exchange(server.left.traces, {});
   References wanted = std::exchange(server.left.wanted, {});
-  server.left.runs_plans = false;
+  server.left.plan_kinds = 0;
   if ((traces.kinds & trace::function) != 0 && !traces.functions.empty() && server.client != nullptr) {
     const References calls = references_to(traces.functions, has_utf8_session(server));
     wanted.insert(wanted.end(), calls.begin(), calls.end());
@@ -336,7 +339,7 @@ void SessionTracker::remember_objects(Client& client, const SessionQuery& query,
   if ((pins & (trace::channel | trace::prepared)) == 0 || query.failed || !query.request().lists_objects)
     return session.objects.reset();
   // Objects that were created while recovery was off have unknown settings.
-  const bool known = (client.server->left.asked.kinds & trace::parser) == 0 && (session.objects || session.pins == 0);
+  const bool known = (client.server->left.asked.kinds & trace::parsing) == 0 && (session.objects || session.pins == 0);
   if (!session.objects) session.objects = std::make_unique<SessionObjects>();
   session.objects->update(query, known ? parameters_.parser_settings(*session.parameters)->hash : 0);
 }

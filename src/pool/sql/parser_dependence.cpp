@@ -38,9 +38,9 @@ bool is_ambiguous_input(const std::string& value) {
 // Skips parentheses and casts to a character type.
 Token next_operand_or_operator(Lexer& lexer) {
   Token token = lexer.next();
-  while (token.is('(') || token.is(')') || token.is(':') || token.kind == Token::Kind::number ||
-         token.is_any({"cast", "as", "text", "varchar"}))
+  while (token.is('(') || token.is(')') || token.is(':') || token.is_any({"cast", "as", "text", "varchar"}))
     token = lexer.next();
+  if (token.is('$')) lexer.next();  // the parameter's number
   return token;
 }
 
@@ -48,8 +48,13 @@ Token next_operand_or_operator(Lexer& lexer) {
 
 uint32_t parser_kinds(std::string_view setting) {
   const auto lexer_settings = std::span(kParserSettings).first(kLexerSettings);
-  if (setting == "all" || std::ranges::count(lexer_settings, setting) != 0) return trace::parser | trace::lexer;
+  if (setting == "all" || std::ranges::count(lexer_settings, setting) != 0) return trace::parsing;
   return is_read_by_parser(setting) ? trace::parser : 0;
+}
+
+bool mentions_parser_setting(std::string_view bytes) {
+  const std::string text = lower(bytes);
+  return std::ranges::any_of(kParserSettings, [&](std::string_view name) { return text.find(name) != text.npos; });
 }
 
 bool is_bound_or_custom_name(Lexer lexer) {
@@ -59,7 +64,7 @@ bool is_bound_or_custom_name(Lexer lexer) {
   };
   if (first.kind == Token::Kind::string) return has_prefix(first) && second.is('|');
   if (first.is_any({"concat", "format"})) return has_prefix(second) && next_operand_or_operator(lexer).is(',');
-  return !first.is_name() && first.text.starts_with('$') && second.is(',');
+  return first.is('$') && second.is(',');
 }
 
 bool depends_on_settings(std::string_view text) {

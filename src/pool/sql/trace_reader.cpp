@@ -393,7 +393,7 @@ class Reading {
     if (last.is("true") && before_last.is(',')) {  // not the end of an expression
       if (!named || moves_names(lower(setting.text))) found_.kinds |= trace::path;
       if (named) found_.kinds |= parser_kinds(lower(setting.text));
-      if (!named && !is_bound_or_custom_name(lexer_)) found_.kinds |= parser_kinds("all");
+      if (!named && !is_bound_or_custom_name(lexer_)) found_.kinds |= trace::lexer;
       return;
     }
     if (!named) {
@@ -434,6 +434,7 @@ std::string without_second_byte_backslashes(std::string_view text) {
 Traces traces_of(std::string_view text, bool cut, sql::Quoting quoting) {
   Reading standard(text, Lexer::Strings::standard, quoting);
   Traces traces = standard.read();
+  if ((traces.kinds & trace::parsing) == trace::lexer && mentions_parser_setting(text)) traces.kinds |= trace::parser;
   const bool ambiguous = standard.ambiguous() && quoting == sql::Quoting::unknown;
   if (!cut && !ambiguous) return traces;
   for (const Reset& reset : std::exchange(traces.resets, {})) traces.reset_names.push_back(reset.name);

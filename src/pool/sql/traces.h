@@ -51,12 +51,14 @@ inline constexpr uint32_t writes = 1U << 27;        // calls a built-in function
 inline constexpr uint32_t unrepeatable = 1U << 28;  // takes a transaction-level advisory lock, or manages the server
 inline constexpr uint32_t sets = 1U << 29;          // as `setting`, but also for parameters that servers report
 inline constexpr uint32_t call = 1U << 30;          // calls a function whose effects are known from the catalog
-inline constexpr uint32_t lexer = 1U << 31;         // as `parser`, and it may be the encoding or the quoting of strings
+inline constexpr uint32_t lexer = 1U << 31;         // may change any of those, including the encoding and the quoting
 
+// `lexer` without `parser`: the name of a local setting is computed, and nothing indicates that it is one of those.
+inline constexpr uint32_t parsing = parser | lexer;
 inline constexpr uint32_t irreversible = library | seed | dblink;
 // What a query on the server can find, and what ties a client to that server.
 inline constexpr uint32_t objects = temporary | channel | cursor | lock | prepared;
-inline constexpr uint32_t anything = settings | objects | resets | releases | function | parser | lexer;
+inline constexpr uint32_t anything = settings | objects | resets | releases | function | parsing;
 }  // namespace trace
 
 // A RESET, DISCARD ALL or SET TO DEFAULT command of a text.

@@ -7,6 +7,7 @@ import pytest
 from harness.lossy_cluster import lossy_cluster
 from harness.server_traffic import PROTOCOLS, measure, requests_for, steady_traffic, wait_unchecked
 from harness.waiting import wait_until
+from harness.wire import SYNC, bind, execute, parse
 
 TIMES = 10
 SCHEMA = """
@@ -99,7 +100,7 @@ def test_nothing_is_added(expect, name):
 
 
 def set_from_json(name, value):
-    return f"""select set_config(el->>0, el->>1, true) from json_array_elements('[["{name}", "{value}"]]') el"""
+    return [parse("", "select set_config(el->>0, el->>1, true) from json_array_elements($1) el"), bind("", f'[["{name}", "{value}"]]'), execute(), SYNC]
 
 
 def test_a_computed_name_discards_only_plans_that_can_have_constants(lossy):
@@ -110,18 +111,24 @@ def test_a_computed_name_discards_only_plans_that_can_have_constants(lossy):
             results = []
             for client, setting in [*zip((first, second), settings)] * 2:
                 client.sql("begin")
-                client.sql(set_from_json(*setting))
+                client.rows(*set_from_json(*setting))
                 results.append(client.sql(sql)[0][0])
                 client.sql("commit")
             lossy.relay.disarm()
             return results, [message.sql for message in recording.passed].count(b"DISCARD PLANS")
 
-        tenants, zones = [("app.tenant", "a"), ("app.tenant", "b")], [("timezone", "UTC"), ("timezone", "Asia/Tokyo")]
+        def settled(sql, settings):
+            """The result once the calls are no longer checked."""
+            wait_unchecked(lossy.relay, first, sql)
+            alternate(sql, settings)  # the first client may have its own earlier plan
+            return alternate(sql, settings)
+
+        tenants = [("app.tenant", "a"), ("app.tenant", "b")]
         wait_until("no plans are discarded", 20, lambda: alternate("select tenant()", tenants) == (["a", "b"] * 2, 0), every=0.02)
-        wait_unchecked(lossy.relay, first, "select midnight()")
-        alternate("select midnight()", zones)  # the first client may have its own earlier plan
-        results, discards = alternate("select midnight()", zones)
-        assert results == ["0", "-32400"] * 2 and discards == 4
+        # A trigger can have constants as well, so a name that is spelled out counts for every function.
+        assert settled("select read_row(1)", [("TimeZone", "UTC")] * 2)[1] == 4
+        hidden = r"time\u007aone"
+        assert settled("select midnight()", [(hidden, "UTC"), (hidden, "Asia/Tokyo")]) == (["0", "-32400"] * 2, 4)
 
 
 def test_a_writing_block_needs_no_additional_round_trip(expect):
