@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <optional>
 #include <ranges>
 
 #include "backup/tablespace_guard.h"
@@ -77,10 +78,15 @@ std::string leftover_in(const std::string& root) {
 }
 
 // A killed restore leaves only its directory, not a cluster.
+std::optional<os::FileLock> lock_leftover(const std::string& root) {
+  if (!has_unfinished_restore(root)) return std::nullopt;
+  auto lock = os::FileLock::take(root + "/lock", 1s);
+  if (!lock || !has_unfinished_restore(root)) return std::nullopt;
+  return std::move(*lock);
+}
+
 void remove_leftover(const std::string& root) {
-  if (!has_unfinished_restore(root)) return;
-  const auto lock = os::FileLock::take(root + "/lock", 1s);
-  if (lock && has_unfinished_restore(root)) remove_restored_files(root);
+  if (const auto lock = lock_leftover(root)) remove_restored_files(root);
 }
 
 // With --repo, the original cluster is not identified, and can be any of them.
@@ -117,7 +123,7 @@ Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   {
     const os::ActAs act(request.identity);
     if (os::exists(cluster_file_path(*root))) return name_is_taken(wanted.name);
-    would_be_emptied = context.progress.dry_run() && has_unfinished_restore(*root);
+    would_be_emptied = context.progress.dry_run() && lock_leftover(*root);
     if (!context.progress.dry_run()) remove_leftover(*root);
   }
   // As the caller: it reads the caller's list of clusters.
@@ -136,7 +142,6 @@ Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
                    os::install_hint(os::Package::postgres, major) + "   or the same command with --pg-bin-dir DIR");
   if (auto free = check_ports(Machine(made->cluster)); !free)
     return give_up(free.error().exit, free.error().text, "the same command without --port-offset");
-  if (would_be_emptied) context.progress.plan(fmt::format("would delete {}\n", leftover_in(*root)));
   return made->cluster;
 }
 
@@ -217,7 +222,10 @@ Outcome<backup::Restored> restore_as_processes(Context& context, RestoreRequest 
       fmt::format("{}, as the new cluster {} in {} (ports {} and {} onward)", request.description, cluster->name,
                   cluster->root, cluster->pooler_port, cluster->nodes.front().pg_port);
   if (progress.dry_run()) {
-    progress.plan(fmt::format("would restore {}\n", what));
+    const os::ActAs act(request.identity);
+    const std::string deletion =
+        has_unfinished_restore(cluster->root) ? fmt::format("would delete {}\n", leftover_in(cluster->root)) : "";
+    progress.plan(fmt::format("{}would restore {}\n", deletion, what));
     return backup::Restored();
   }
   progress.say("restoring " + what);

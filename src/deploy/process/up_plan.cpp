@@ -75,7 +75,9 @@ Failure closed_to(const os::Identity& identity, const std::string& root) {
 
 bool folder_is_free(const std::string& root) {
   auto left = os::list_folder(root);
-  return std::ranges::all_of(left, [](const std::string& name) { return name == "lock" || name.ends_with(".tmp"); });
+  return std::ranges::all_of(left, [](const std::string& name) {
+    return name == "lock" || (name.starts_with("cluster.json") && name.ends_with(".tmp"));
+  });
 }
 
 Outcome<std::string> find_root(const Context& context, const UpOptions& options) {

@@ -272,6 +272,7 @@ def test_down_deletes_the_files_of_an_interrupted_restore(make_cluster):
         wait_until("the restore has begun", 60, lambda: os.path.exists(f"{directory}/restore/pgbackrest.conf"), every=0.001)
         running.send_signal(signal.SIGSTOP)
         assert "when no restore is running" in cluster.run("down", "--name", name, "--purge", "--yes", code=3).err
+        cluster.run("restore", "--to", "latest", "--as", name, "--dry-run", code=3)
     finally:
         os.killpg(running.pid, signal.SIGKILL)
         running.communicate()
@@ -329,8 +330,14 @@ def test_a_restore_is_repeated_after_a_kill_during_its_first_write(make_cluster)
         cluster.run(*purge)
         assert not directory.exists()
 
+        directory.mkdir(mode=0o700)
+        (directory / "dump.sql.tmp").touch()
+        subprocess.run(["chown", "-R", f"--reference={cluster.primary().data}", directory], check=True)
+        assert "is not empty" in cluster.run(*restore, code=3).err
+        shutil.rmtree(directory)
+
         kill_early()
-        assert "would delete the files of an unfinished restore" in cluster.run(*restore, "--dry-run").out
+        assert "would delete the files of an unfinished restore" in str(cluster.run(*restore, "--dry-run", "-o", "json").json())
         assert (directory / "restore/pgbackrest.conf.1234.tmp").exists()
         cluster.run(*restore, seconds=200)
         cluster.run(*purge)
