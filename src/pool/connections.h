@@ -194,6 +194,8 @@ struct OwnQueries {
 
 // What clients have left in a server's session, or may have.
 struct Leftovers {
+  static constexpr size_t kSeveralSettings = 2;  // as `function_plans`: they suit no client
+
   bool reset_due = false;                 // a session has ended there
   bool unclean = false;                   // it has state that the next client must not see
   bool foreign_plans = false;             // functions have cached constants under another client's settings

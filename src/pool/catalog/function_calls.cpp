@@ -150,6 +150,8 @@ bool FunctionCalls::others_are_harmless(Server& server) {
       const Behavior* behavior = name.summary != nullptr ? &(*name.summary)->behavior : nullptr;
       if (behavior != nullptr && (behavior->dynamic || (behavior->kinds & kState & ~trace::parsing) != 0))
         harmless = false;
+      if (behavior != nullptr && behavior->caches_constants && (server.left.traces.kinds & trace::parsing) != 0)
+        server.left.function_plans = Leftovers::kSeveralSettings;
       use<CatalogReader>().note_unchecked(server, name.key, name.summary);
     }
   }

@@ -100,10 +100,9 @@ void SessionTracker::suspect(Client& client, Traces traces, const References* re
 
 // PL/pgSQL caches its statements with their constants (SessionSettings::check_function_plans()).
 void SessionTracker::note_plans(Server& server, const ParameterSet& settings, uint32_t kinds) const {
-  constexpr size_t kSeveral = 2;
   const size_t current = parameters_.parser_settings(settings)->hash;
   size_t& plans = server.left.function_plans;
-  plans = (plans == 0 || plans == current) && (kinds & trace::parsing) == 0 ? current : kSeveral;
+  plans = (plans == 0 || plans == current) && (kinds & trace::parsing) == 0 ? current : Leftovers::kSeveralSettings;
 }
 
 // The same for a Bind, whose values may hold the name of a setting.
@@ -217,8 +216,8 @@ void SessionTracker::send_check(Server& server, uint32_t unknown) {
   request.lists_objects = server.client != nullptr && server.guard.active();
   Behavior called;
   if ((traces.kinds & trace::function) != 0) {
-    note_plans(server, *server.parameters, traces.kinds);
     called = use<FunctionCalls>().behavior_of(server, traces.functions);
+    note_plans(server, *server.parameters, traces.kinds | called.kinds);
     request.kinds |= called.kinds & (trace::library | trace::seed);
     if (called.defines) use<FunctionCalls>().note_ddl(server);
     if ((called.kinds & trace::sequence) != 0 && server.client != nullptr)

@@ -5,7 +5,7 @@ import psycopg
 import pytest
 
 from harness.lossy_cluster import lossy_cluster
-from harness.server_traffic import PROTOCOLS, measure, requests_for, steady_traffic, wait_unchecked
+from harness.server_traffic import PROTOCOLS, SESSION_CHECK, measure, requests_for, steady_traffic
 from harness.waiting import wait_until
 from harness.wire import SYNC, bind, execute, parse
 
@@ -32,6 +32,7 @@ SCHEMA = """
     create function set_locally() returns text language plpgsql as $$begin set local work_mem = '5MB'; return set_config('app.tenant', 'a', true); end$$;
     create function tenant() returns text language sql stable as $$select nullif(current_setting('app.tenant', true), '')$$;
     create function midnight() returns int language plpgsql as $$begin return extract(epoch from timestamptz '1970-01-01'); end$$;
+    create view since_midnight as select midnight();
     create function update_row(id int) returns void language plpgsql as 'begin update items set amount = amount + 1 where n = id; end';
     create function set_parameter() returns text language plpgsql as $$begin return set_config('app.tenant', 'a', false); end$$;
     create function set_by_command() returns void language plpgsql as $$begin set work_mem = '5MB'; end$$;
@@ -105,30 +106,29 @@ def set_from_json(name, value):
 
 def test_a_computed_name_discards_only_plans_that_can_have_constants(lossy):
     with lossy.pooler(DATABASES, workers=1, default_pool_size=1) as pooler, pooler.wire() as first, pooler.wire() as second:
-        def alternate(sql, settings):
-            """The results of two clients, and the number of DISCARD PLANS between them."""
+        def alternate(statements, settings):
+            """Each client's last result and the number of DISCARD PLANS; None if a session check ran."""
             recording = lossy.relay.arm(number=0)
             results = []
-            for client, setting in [*zip((first, second), settings)] * 2:
+            for client, setting in [*zip((first, second), settings)] * 3:
                 client.sql("begin")
                 client.rows(*set_from_json(*setting))
-                results.append(client.sql(sql)[0][0])
+                results.append([client.sql(sql) for sql in statements][-1][0][0])
                 client.sql("commit")
             lossy.relay.disarm()
-            return results, [message.sql for message in recording.passed].count(b"DISCARD PLANS")
+            texts = [message.sql.decode() for message in recording.passed if not message.catalog]
+            return None if any(map(SESSION_CHECK.search, texts)) else (results[-2:], texts.count("DISCARD PLANS"))
 
-        def settled(sql, settings):
-            """The result once the calls are no longer checked."""
-            wait_unchecked(lossy.relay, first, sql)
-            alternate(sql, settings)  # the first client may have its own earlier plan
-            return alternate(sql, settings)
+        def unchecked(statements, settings):
+            """The second of two such runs in a row, since the first can find earlier plans."""
+            return wait_until("the calls are not checked", 60, lambda: alternate(statements, settings) and alternate(statements, settings), every=0.02)
 
-        tenants = [("app.tenant", "a"), ("app.tenant", "b")]
-        wait_until("no plans are discarded", 20, lambda: alternate("select tenant()", tenants) == (["a", "b"] * 2, 0), every=0.02)
+        assert unchecked(["select tenant()"], [("app.tenant", "a"), ("app.tenant", "b")]) == (["a", "b"], 0)
         # A trigger can have constants as well, so a name that is spelled out counts for every function.
-        assert settled("select read_row(1)", [("TimeZone", "UTC")] * 2)[1] == 4
-        hidden = r"time\u007aone"
-        assert settled("select midnight()", [(hidden, "UTC"), (hidden, "Asia/Tokyo")]) == (["0", "-32400"] * 2, 4)
+        assert unchecked(["select read_row(1)"], [("TimeZone", "UTC")] * 2)[1] == 6
+        hidden = [(r"time\u007aone", zone) for zone in ("UTC", "Asia/Tokyo")]
+        for statements in (["select midnight()"], ["select read_row(1)", "table since_midnight"]):
+            assert unchecked(statements, hidden) == (["0", "-32400"], 6)
 
 
 def test_a_writing_block_needs_no_additional_round_trip(expect):

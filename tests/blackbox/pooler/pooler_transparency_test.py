@@ -294,6 +294,18 @@ def test_function_does_not_keep_constants_in_another_clients_time_zone(same):
     same(scenario, ["0", "-32400"] * 2, default_pool_size=1)
 
 
+@pytest.mark.parametrize("change", ["do $$begin set local timezone = 'Asia/Tokyo'; end$$", "select to_tokyo()"])
+def test_function_does_not_keep_constants_of_a_time_zone_that_was_set_indirectly(same, change):
+    def scenario(at):
+        at.administer("create function midnight() returns int language plpgsql as $$begin return extract(epoch from timestamptz '1970-01-01'); end$$;"
+                      "create function to_tokyo() returns void language plpgsql as $$begin set local timezone = 'Asia/Tokyo'; end$$")
+        first, second = at.connect(TimeZone="UTC"), at.connect(TimeZone="UTC")
+        for sql in ("begin", change, "select midnight()", "commit"):
+            first.sql(sql)
+        return outcome(second, "select midnight()")
+    same(scenario, "0", default_pool_size=1)
+
+
 def test_function_never_returns_another_clients_sequence_value(postgres, program):
     with site(postgres, pooled=True, default_pool_size=1) as at:
         at.administer("create function last_id() returns bigint language sql as 'select lastval()'")
