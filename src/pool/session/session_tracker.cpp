@@ -179,6 +179,7 @@ bool SessionTracker::session_stays(Server& server) {
     return true;
   }
   server.left.traces = {};
+  server.left.plan_kinds &= ~trace::lexer;  // a known change also counts in later transactions, for their triggers
   return server.client->session.pins != 0;
 }
 

@@ -123,12 +123,12 @@ def test_a_computed_name_discards_only_plans_that_can_have_constants(lossy):
             """The second of two such runs in a row, since the first can find earlier plans."""
             return wait_until("the calls are not checked", 60, lambda: alternate(statements, settings) and alternate(statements, settings), every=0.02)
 
-        assert unchecked(["select tenant()"], [("app.tenant", "a"), ("app.tenant", "b")]) == (["a", "b"], 0)
         # A trigger can have constants as well, so a name that is spelled out counts for every function.
         assert unchecked(["select read_row(1)"], [("TimeZone", "UTC")] * 2)[1] == 6
         hidden = [(r"time\u007aone", zone) for zone in ("UTC", "Asia/Tokyo")]
         for statements in (["select midnight()"], ["select read_row(1)", "table since_midnight"]):
             assert unchecked(statements, hidden) == (["0", "-32400"], 6)
+        assert unchecked(["select tenant()"], [("app.tenant", "a"), ("app.tenant", "b")]) == (["a", "b"], 0)
 
 
 def test_a_writing_block_needs_no_additional_round_trip(expect):
