@@ -101,7 +101,7 @@ def test_nothing_is_added(expect, name):
 
 
 def set_from_json(name, value):
-    return [parse("", "select set_config(el->>0, el->>1, true) from json_array_elements($1) el"), bind("", f'[["{name}", "{value}"]]'), execute(), SYNC]
+    return [parse("", "select set_config(el->>0, el->>1, true) from json_array_elements($1) el"), bind("", f'[["{name}", "{value}"]]'), execute()]
 
 
 def test_a_computed_name_discards_only_plans_that_can_have_constants(lossy):
@@ -111,9 +111,10 @@ def test_a_computed_name_discards_only_plans_that_can_have_constants(lossy):
             recording = lossy.relay.arm(number=0)
             results = []
             for client, setting in [*zip((first, second), settings)] * 3:
-                client.sql("begin")
-                client.rows(*set_from_json(*setting))
-                results.append([client.sql(sql) for sql in statements][-1][0][0])
+                for sql in ("begin", *statements[:-1]):
+                    client.sql(sql)
+                # In one pipeline, so that the server has not reported the change yet.
+                results.append(client.rows(*set_from_json(*setting), parse("", statements[-1]), bind(""), execute(), SYNC)[-1][0])
                 client.sql("commit")
             lossy.relay.disarm()
             texts = [message.sql.decode() for message in recording.passed if not message.catalog]
@@ -126,7 +127,7 @@ def test_a_computed_name_discards_only_plans_that_can_have_constants(lossy):
         # A trigger can have constants as well, so a name that is spelled out counts for every function.
         assert unchecked(["select read_row(1)"], [("TimeZone", "UTC")] * 2)[1] == 6
         hidden = [(r"time\u007aone", zone) for zone in ("UTC", "Asia/Tokyo")]
-        for statements in (["select midnight()"], ["select read_row(1)", "table since_midnight"]):
+        for statements in (["select read_row(1)", "table since_midnight"], ["select midnight()"]):
             assert unchecked(statements, hidden) == (["0", "-32400"], 6)
         assert unchecked(["select tenant()"], [("app.tenant", "a"), ("app.tenant", "b")]) == (["a", "b"], 0)
 
