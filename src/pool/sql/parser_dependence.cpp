@@ -57,6 +57,20 @@ bool mentions_parser_setting(std::string_view bytes) {
   return std::ranges::any_of(kParserSettings, [&](std::string_view name) { return text.find(name) != text.npos; });
 }
 
+bool body_sets_parser_setting(std::string_view body) {
+  Lexer lexer(body);
+  for (Token before, token = lexer.next(); !token.is_end(); before = token, token = lexer.next()) {
+    const bool is_command = token.is("set") && (before.is(';') || before.is_any({"begin", "then", "else", "loop"}));
+    if (!is_command && !token.is("set_config")) continue;
+    Lexer ahead = lexer;
+    Token name = ahead.next();
+    if (name.is('(') || name.is_any({"local", "session"})) name = ahead.next();
+    if (is_command && name.is_any({"time", "xml"})) return true;  // SET TIME ZONE, SET XML OPTION
+    if (is_read_by_parser(lower(name.text))) return true;
+  }
+  return false;
+}
+
 bool is_bound_or_custom_name(Lexer lexer) {
   const Token first = next_operand_or_operator(lexer), second = next_operand_or_operator(lexer);
   const auto has_prefix = [](const Token& token) {

@@ -28,6 +28,18 @@ TEST(ParserDependence, AnyOtherComputedNameCanChangeOne) {
     EXPECT_EQ(parsing_kinds(name), trace::parsing) << name;
 }
 
+TEST(ParserDependence, ABlockChangesOneOnlyByACommandOrACall) {
+  const auto kinds = [](const std::string& body) {
+    return traces_of("do $$begin " + body + "; end$$").kinds & trace::parsing;
+  };
+  for (const char* body :
+       {"set local time zone 'CET'", "null; set DateStyle = 'DMY'", "if x then set xml option document",
+        "perform pg_catalog.set_config('TimeZone', 'CET', true)"})
+    EXPECT_EQ(kinds(body), trace::parser) << body;
+  for (const char* body : {"perform timezone('utc', now())", "update t set timezone = 'CET'", "set local role x"})
+    EXPECT_EQ(kinds(body), 0U) << body;
+}
+
 TEST(ParserDependence, ABodyDependsOnSettingsThroughItsConstants) {
   for (const char* body : {"select '01/02/2020'::date", "select $$-1 2:03$$::interval", "return 'Today';",
                            "select 'to'\n'day'::date", "select '[now,)'::tstzrange", "select '{a,Null}'::text[]",
