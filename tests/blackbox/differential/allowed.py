@@ -46,6 +46,9 @@ ALLOWED = {
     "parameter-reports":
         "On PostgreSQL 13, which reports each change of a parameter at once, the pooler can omit, repeat or delay a ParameterStatus message. "
         "The client has the same values when ReadyForQuery arrives.",
+    "quoted-names":
+        "If a session changes both `quote_all_identifiers` and `default_text_search_config`, the latter names the same configuration, but can be "
+        "shown with or without quotes.",
 }
 
 # Whole families of statements that the tests leave out, each with the difference that it would show.
