@@ -27,6 +27,9 @@ ALLOWED = {
         "one that already had that value, and a role that has a default for the user or database. If it sets the role to `none`, the startup role "
         "returns after the transaction. The default of a setting such as `TimeZone` also remains if a statement later in the same pipeline has to be "
         "prepared again.",
+    "delayed-reset":
+        "If a query's text exceeds 1 MB, signals a client's process ID, or has a backslash before a quote, even as the second byte of a character, "
+        "the startup parameters return from a `RESET` only when the query or pipeline ends. Its later statements see the server's defaults.",
     "sequence-values":
         "`lastval()` and `currval()` can fail after the client has changed server connections. The first calls in a pool can return another "
         "client's value where PostgreSQL would report an error or an older value.",
