@@ -27,9 +27,6 @@ ALLOWED = {
         "one that already had that value, and a role that has a default for the user or database. If it sets the role to `none`, the startup role "
         "returns after the transaction. The default of a setting such as `TimeZone` also remains if a statement later in the same pipeline has to be "
         "prepared again.",
-    "delayed-reset":
-        "If a query's text exceeds 1 MB, signals a client's process ID, or has a backslash before a quote, even as the second byte of a character, "
-        "the startup parameters return from a `RESET` only when the query or pipeline ends. Its later statements see the server's defaults.",
     "sequence-values":
         "`lastval()` and `currval()` can fail after the client has changed server connections. The first calls in a pool can return another "
         "client's value where PostgreSQL would report an error or an older value.",
@@ -49,9 +46,6 @@ ALLOWED = {
     "parameter-reports":
         "On PostgreSQL 13, which reports each change of a parameter at once, the pooler can omit, repeat or delay a ParameterStatus message. "
         "The client has the same values when ReadyForQuery arrives.",
-    "quoted-names":
-        "If a session changes both `quote_all_identifiers` and `default_text_search_config`, the latter names the same configuration, but can be "
-        "shown with or without quotes.",
 }
 
 # Whole families of statements that the tests leave out, each with the difference that it would show.

@@ -10,7 +10,6 @@ from .session import CLOSED, TIMEOUT
 
 NO_ANSWER, NOT_RELEASED = "no answer", "different resources after a disconnection"
 TEMP_BUFFERS = '^invalid value for parameter "(?i:temp_buffers)": [0-9]'
-RESET_BEFORE_SECOND_BYTE = r"(?is)(reset|to default)\b.*; select E?'[表ソ功乗]"
 PERMITTED_ERRORS = {
     "login-revoked": "permission denied for database|is not permitted to log in|too many connections for (role|database)",
     "sequence-values": "is not yet defined in this session",
@@ -34,9 +33,6 @@ def ends_comparison(steps, direct, pooled):
     """Whether the answers to the last of these steps show a permitted difference, after which the two runs are no longer comparable."""
     def errors(answer, pattern):
         return sum(event[0] == "error" and bool(re.search(pattern, event[3])) for event in answer.events)
-
-    def without_values(answer):
-        return [event[0] for event in answer.events]
     step = steps[-1]
     named_by_sql = any(re.search("execute|prepare|deallocate", str(each)) for each in steps if each.client == step.client)
     if named_by_sql and errors(direct, "cached plan must not change") != errors(pooled, "cached plan must not change"):
@@ -46,13 +42,11 @@ def ends_comparison(steps, direct, pooled):
     if ("row", "temporary") in pooled.events and ("row", "temporary") not in direct.events and any(
             "temp table origin" in str(each) for each in steps if each.client == step.client):
         return True  # reparse
-    if re.search(RESET_BEFORE_SECOND_BYTE, str(step)) and without_values(direct) == without_values(pooled):
-        return direct.parameters == pooled.parameters  # delayed-reset
     if isinstance(step, Connect) and errors(pooled, "^tablespace .* does not exist|^could not access file"):
         return bool(re.search("(?i)tablespace|libraries", str(step)))  # login-warnings
     if direct.events[-2:] == [("NoData",), ("ReadyForQuery", "E")] and errors(pooled, "current transaction is aborted"):
         return True  # extra-errors
-    if errors(direct, "bind message supplies") and without_values(direct) == without_values(pooled):
+    if errors(direct, "bind message supplies") and [event[0] for event in direct.events] == [event[0] for event in pooled.events]:
         return True  # extra-errors
     return isinstance(step, Send) and (any(errors(pooled, pattern) > errors(direct, pattern) for pattern in PERMITTED_ERRORS.values())
                                        or errors(direct, TEMP_BUFFERS) > errors(pooled, TEMP_BUFFERS))

@@ -12,7 +12,6 @@ from .program import ends_request, role_of
 from .schema import DATABASE
 
 CODECS = {"LATIN1": "latin1", "WIN1252": "cp1252", "SJIS": "shift_jis", "BIG5": "big5", "GBK": "gbk", "GB18030": "gb18030", "EUC_JP": "euc_jp"}
-QUOTED_NAMES = {f'"pg_catalog"."{name}"': f"pg_catalog.{name}" for name in ("english", "german", "simple")}  # quoted-names
 NAMES = {"1": "ParseComplete", "2": "BindComplete", "3": "CloseComplete", "n": "NoData", "s": "PortalSuspended", "I": "EmptyQueryResponse",
          "G": "CopyInResponse", "H": "CopyOutResponse", "d": "CopyData", "c": "CopyDone", "C": "CommandComplete", "Z": "ReadyForQuery"}
 CLOSED, TIMEOUT = ("connection closed",), ("no answer",)
@@ -56,7 +55,7 @@ def event(kind, body):
     if kind in "EN":
         return report(kind, body)
     if kind == "D":
-        return "row", *(QUOTED_NAMES.get(value, value) for value in map(printable, wire.values_of(body)))
+        return "row", *map(printable, wire.values_of(body))
     if kind == "T":
         return "RowDescription", *columns(body)
     if kind == "t":
