@@ -17,6 +17,7 @@
 #include "pool/servers/assignment.h"
 #include "pool/servers/worker_sharing.h"
 #include "pool/session/session_settings.h"
+#include "pool/session/text_search_config.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {
@@ -61,11 +62,20 @@ std::string startup_sql(const Server& server, const std::vector<Setting>& packet
                         : is_identity(name)                                    ? identity
                                                                                : settings;
     part += set_statement(each, false, server.pool->access.setting_functions, true) + ';';
+    if (name == kTextSearchConfig && server.pool->access.setting_functions)
+      part += LoginQuery::text_search_config_sql();
   }
   const bool default_role =
       server.start->role != "none" && std::ranges::none_of(server.start->parameters.own, is_identity, &Setting::name);
   const std::string sql = (default_role ? "SET ROLE NONE;" + settings + "RESET ROLE;" : settings) + identity + last;
   return sql.empty() ? sql : "SET LOCAL exit_on_error=off;" + sql;  // it can also be a default of the role
+}
+
+Parameters with_stored_config(ParameterSpace& space, const Parameters& parameters, const std::string& config) {
+  if (config.empty()) return parameters;
+  std::vector<Setting> own = parameters->own;
+  own.push_back({std::string(kTextSearchConfig), config});
+  return space.with_own(parameters, std::move(own));
 }
 
 }  // namespace
@@ -248,7 +258,8 @@ void LoginChecks::answered(Server& server) {
   Pool& pool = *server.pool;
   std::optional<LoginRefusal> refusal = query->answered() ? query->refusal() : std::nullopt;
   if (query->answered() && query->error_state.empty())
-    server.parameters = parameters_.with_own(server.parameters, query->wanted->own);
+    server.parameters = parameters_.with_own(
+        server.parameters, with_stored_config(parameters_, query->wanted, query->text_search_config)->own);
   if (query->answered() && !refusal) {
     pool.access.setting_functions = query->may_call_setting_functions();
     pool.defaults.note(query->fingerprint(), now());
@@ -265,7 +276,7 @@ void LoginChecks::answered(Server& server) {
   const bool passed = query->answered() && !refusal && !server.outdated;
   if (Client* client = server.client) {
     if (refusal) return use<Closer>().close_client(*client, {.sqlstate = refusal->sqlstate, .text = refusal->message});
-    if (passed) finish(server, *client);
+    if (passed) finish(server, *client, *query);
     return passed && !held(pool) ? use<Assignment>().resume(*client) : use<Assignment>().requeue(*client);
   }
   std::vector<Client*> clients;
@@ -278,7 +289,7 @@ void LoginChecks::answered(Server& server) {
     if (refusal)
       use<Closer>().close_client(*client, {.sqlstate = refusal->sqlstate, .text = refusal->message});
     else
-      finish(server, *client);
+      finish(server, *client, *query);
   }
   if (server.dead) return;
   if (server.close_when_free) return use<Closer>().close_server(server, server.close_reason);
@@ -287,7 +298,7 @@ void LoginChecks::answered(Server& server) {
 
 // The client receives the parameters in PostgreSQL's spelling: all at login, or else those that differ from its
 // greeting.
-void LoginChecks::finish(Server& server, Client& client) {
+void LoginChecks::finish(Server& server, Client& client, const LoginQuery& query) {
   const bool greeted = client.state != ClientState::welcome;
   std::string bytes;
   for (const auto& [name, value] : server.reported) {
@@ -301,6 +312,7 @@ void LoginChecks::finish(Server& server, Client& client) {
   client.session.role = server.role;
   learn_spellings(server, client.session);
   client.session.startup = parameters_.unreported_as_own(server.parameters, client.session.startup);
+  client.session.startup = with_stored_config(parameters_, client.session.startup, query.text_search_config);
   use<SessionSettings>().respell_startup(client);
   client.session.greeting.unchecked = client.session.greeting.unproved = false;
   client.session.greeting.version = server.pool->welcome.version;

@@ -29,7 +29,7 @@ class LoginChecks : Component<Admission, Assignment, CatalogReader, Closer, Conn
   void learn_spellings(const Server& server, const Session& session) const;
   bool learn_date_style(Server& server, const LoginQuery& query) const;
   void probe_answered(Server& server, const LoginQuery& query);
-  void finish(Server& server, Client& client);
+  void finish(Server& server, Client& client, const LoginQuery& query);
   void retire_outdated(Pool& pool, const std::string& fingerprint);
   LoginQuery new_query(const Pool& pool) const;
 };

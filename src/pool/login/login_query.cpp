@@ -83,11 +83,17 @@ std::string LoginQuery::start_sql() const {
          "'pgdba.restore_listen',true),pg_catalog.current_setting('client_connection_check_interval',true)";
 }
 
+// read_row() tells the statements apart by their numbers of columns.
+std::string LoginQuery::text_search_config_sql() {
+  return "SELECT NULL," + hex_expression("pg_catalog.current_setting('default_text_search_config',true)") + ';';
+}
+
 void LoginQuery::read_row(std::string_view body) {
   const auto row = wire::parse_data_row(body);
   if (!row) return;
   if (row->size() == 1 && !rows_.empty()) shown_.emplace_back((*row)[0].value_or(""));
   if (row->size() == 1 && rows_.empty() && access_ == CatalogAccess::tables) idle_timeout = (*row)[0].value_or("");
+  if (row->size() == 2) text_search_config = decode_hex((*row)[1].value_or(""));
   if (row->size() == 3) {
     for (const wire::Value& value : *row) defaults_.emplace_back(value.value_or(""));
   }

@@ -69,6 +69,8 @@ class LoginQuery {
   [[nodiscard]] std::string sql() const;
   // Statements that follow it on a new connection, for read_start().
   [[nodiscard]] std::string start_sql() const;
+  // A statement that reads text_search_config.
+  static std::string text_search_config_sql();
   void read_row(std::string_view body);
   void read_error(std::string_view body);
 
@@ -85,6 +87,7 @@ class LoginQuery {
 
   std::string error_state, error_message;  // empty: there was no error
   std::string idle_timeout;                // as in Pool
+  std::string text_search_config;          // as PostgreSQL has stored the startup parameter; empty: not read
   Parameters wanted;                       // the settings that are applied behind it
 
  private:

@@ -153,7 +153,7 @@ Step RequestRelay::take_traced_query(Client& client, MessageCursor& cursor, Step
   if (client.rewrite && step == Step::passed && whole && !traces.statements.empty()) {
     if (const Step names = use<StatementRelay>().query_names_statements(client, traces); names != Step::passed) return names;
   }
-  if (!use<StartupResets>().ready_for_query(client, traces)) return Step::incomplete;
+  if (!use<StartupResets>().ready_for_query(client, text, traces)) return Step::incomplete;
   const bool signals = whole && (traces.kinds & trace::signals) != 0;
   const auto translated = signals ? use<BackendSignals>().translate(client, text, {}) : std::nullopt;
   const bool changed = translated && translated->text != text;

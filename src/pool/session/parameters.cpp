@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/text.h"
+#include "pool/session/text_search_config.h"
 
 namespace pgdba::pool {
 
@@ -73,6 +74,10 @@ bool is_spelled_as_by_set(std::string_view list) {
 // Lists are set by set_config() where possible, which keeps their spelling. Its result is not returned, because the client
 // encoding may be unable to represent it.
 void append_setting(std::string& sql, const Setting& setting, bool functions) {
+  if (functions && setting.name == kTextSearchConfig) {
+    sql += "SELECT " + set_text_search_config(setting.value, false) + ';';
+    return;
+  }
   if (is_plain(setting.name) && (!is_list(setting.name) || !functions)) {
     sql += "SET " + quoted_name(setting.name) + "=" + (is_list(setting.name) ? list_elements(setting.value) : string_literal(setting.value)) + ';';
     return;
@@ -367,7 +372,7 @@ std::string ParameterSpace::restore_query(const ParameterSet& requested, const P
   }
   for (const Setting& setting : requested.own) add(setting.name, setting.value);
   if (rows.empty() || !functions) return rows;
-  return "SELECT pg_catalog.set_config(n,v,false) IS NULL FROM (VALUES " + rows +
+  return "SELECT " + with_text_search_config("pg_catalog.set_config(n,v,false) IS NULL", requested.own) + " FROM (VALUES " + rows +
          ") w(n,v,unset) LEFT JOIN pg_catalog.pg_show_all_settings() ON pg_catalog.lower(name COLLATE pg_catalog.\"C\") OPERATOR(pg_catalog.=) n "
          "WHERE COALESCE(source OPERATOR(pg_catalog.<>) 'session',"
          "unset IS NOT NULL AND pg_catalog.current_setting(n,true) OPERATOR(pg_catalog.=) unset)";

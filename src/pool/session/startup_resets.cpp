@@ -6,7 +6,10 @@
 #include "base/text.h"
 #include "pool/relay/batch.h"
 #include "pool/relay/internal_requests.h"
+#include "pool/relay/relay_text.h"
 #include "pool/relay/request_relay.h"
+#include "pool/session/text_search_config.h"
+#include "pool/sql/client_encoding.h"
 #include "wire/pg_build.h"
 #include "wire/pg_parse.h"
 
@@ -27,9 +30,10 @@ std::string privileged_statement(const std::vector<Setting>& settings, const std
     names += string_literal(setting.name) + ',';
     values += string_literal(setting.value) + ',';
   }
-  return "SELECT pg_catalog.set_config(n,v,n OPERATOR(pg_catalog.=) ANY('{session_authorization,role}')) "
-         "IS NULL FROM ROWS FROM (pg_catalog.unnest(ARRAY[" +
-         names + "'session_authorization','role']),pg_catalog.unnest(ARRAY[" + values +
+  const std::string call =
+      "pg_catalog.set_config(n,v,n OPERATOR(pg_catalog.=) ANY('{session_authorization,role}')) IS NULL";
+  return "SELECT " + with_text_search_config(call, settings) + " FROM ROWS FROM (pg_catalog.unnest(ARRAY[" + names +
+         "'session_authorization','role']),pg_catalog.unnest(ARRAY[" + values +
          "pg_catalog.current_setting('session_authorization'),pg_catalog.current_setting('role')])) s(n,v) "
          "WHERE (n OPERATOR(pg_catalog.<>) 'session_authorization' OR v OPERATOR(pg_catalog.<>) SESSION_USER)";
 }
@@ -45,11 +49,6 @@ bool may_quote_all(const Server& server) {
   constexpr std::string_view kName = "quote_all_identifiers";
   return (server.start && server.start->quotes_all) || find_setting(server.parameters->own, kName) != nullptr ||
          std::ranges::count(server.left.traces.settings, kName) != 0;
-}
-
-size_t character_count(std::string_view text, bool utf8) {
-  return utf8 ? static_cast<size_t>(std::ranges::count_if(text, [](char c) { return (c & 0xc0) != 0x80; }))
-              : text.size();
 }
 
 void append_hidden(Server& server, std::string& messages, const std::vector<std::string>& statements) {
@@ -147,6 +146,9 @@ std::vector<std::string> StartupResets::statements_after(Client& client, const R
     if (own && !reset.local) server.left.traces.kinds |= trace::listed;
     if (own && may_lack_privileges && !never_refused(setting.name) && !is_identity(setting.name))
       privileged.push_back(std::move(setting));
+    else if (functions && setting.name == kTextSearchConfig &&
+             (may_quote_all(server) || is_fully_quoted(setting.value)))
+      statements.push_back("SELECT " + set_text_search_config(setting.value, reset.local));
     else
       statements.push_back(set_statement(setting, reset.local, functions, may_quote_all(server)));
   }
@@ -155,18 +157,29 @@ std::vector<std::string> StartupResets::statements_after(Client& client, const R
 }
 
 // The Query is then the first request, so no error can make the server skip it, and the transaction status is known.
-bool StartupResets::ready_for_query(Client& client, const Traces& traces) {
+bool StartupResets::ready_for_query(Client& client, std::string_view text, Traces& traces) {
   Server& server = *client.server;
   const auto affects = [&](const Reset& reset) { return !affected(client, reset).empty(); };
-  if (server.requests.empty() || std::ranges::none_of(traces.resets, affects)) return true;
-  server.naming.forgets = true;
-  return !use<RequestRelay>().waits_for_names(client);
+  const auto may_affect = [&](const std::string& name) { return affects({.name = name, .discards = true}); };
+  if (!server.requests.empty() && (traces.ambiguous ? std::ranges::any_of(traces.reset_names, may_affect)
+                                                    : std::ranges::any_of(traces.resets, affects))) {
+    server.naming.forgets = true;
+    if (use<RequestRelay>().waits_for_names(client)) return false;
+  }
+  if (!traces.ambiguous || (traces.kinds & (trace::resets | trace::defaults)) == 0 || !server.requests.empty() ||
+      may_have_unreported_parser_settings(server))
+    return true;
+  const auto& known = parameters_.parser_settings(*client.session.parameters)->values;
+  const std::optional<std::string>&encoding = known[0], &standard_strings = known[1];
+  using Strings = sql::Lexer::Strings;
+  if (encoding && standard_strings)
+    traces.resets = resets_of(text, *encoding, *standard_strings == "on" ? Strings::standard : Strings::escapes);
+  return true;
 }
 
 bool StartupResets::send_query(Client& client, std::string_view text, const std::vector<Reset>& resets) {
   Server& server = *client.server;
   if (server.requests.skipping()) return false;
-  const bool utf8 = client.session.parameters->values[0] == "UTF8";
   Insertions insertions;
   std::string sql;
   size_t copied = 0, position = 0;
@@ -182,7 +195,7 @@ bool StartupResets::send_query(Client& client, std::string_view text, const std:
     }
     const std::string_view part = text.substr(copied, reset.end - copied);
     copied = reset.end;
-    position += character_count(part, utf8);
+    position += character_count(part, client.session.parameters->values[0].value_or(""));
     const size_t before = sql.append(part).size();
     for (const std::string& statement : statements) sql.append(";").append(statement);
     insertions.add({reset.ordinal, statements.size(), position, sql.size() - before});

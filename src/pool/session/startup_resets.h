@@ -5,8 +5,8 @@
 // The client receives no result of the inserted statements. DISCARD ALL cannot be rolled back, so an error in the
 // statements that follow it disconnects the client.
 //
-// This requires a text that can be split into statements unambiguously, is complete and signals no client, and a
-// statement whose name the pooler manages. Otherwise SessionSettings restores the parameters after the query.
+// This requires a text that is complete, signals no client and is read under known settings, and a statement whose
+// name the pooler manages. Otherwise SessionSettings restores the parameters after the query.
 #pragma once
 
 #include "pool/component.h"
@@ -17,8 +17,9 @@ namespace pgdba::pool {
 class StartupResets : Component<Batch, InternalRequests, RequestRelay> {
  public:
   using Component::Component;
-  // Before a Query with resets. False: it waits until earlier requests have been answered.
-  bool ready_for_query(Client& client, const Traces& traces);
+  // Before a Query with resets, which it locates if the text is ambiguous. False: the Query waits until earlier
+  // requests have been answered.
+  bool ready_for_query(Client& client, std::string_view text, Traces& traces);
   // True: the Query has been sent in another form, and is among the server's requests.
   bool send_query(Client& client, std::string_view text, const std::vector<Reset>& resets);
 

@@ -7,6 +7,7 @@
 #include "pool/session/parameters.h"
 #include "pool/sql/builtin_functions.h"
 #include "pool/sql/call_finder.h"
+#include "pool/sql/client_encoding.h"
 #include "pool/sql/do_block.h"
 #include "pool/sql/parser_dependence.h"
 #include "pool/sql/traces.h"
@@ -449,9 +450,14 @@ Traces traces_of(std::string_view text, bool cut, sql::Quoting quoting) {
     traces.kinds |= trace::anything;  // the encodings differ in which bytes begin a character
   }
   if ((traces.kinds & trace::setting) != 0) traces.kinds |= trace::listed;
+  traces.ambiguous = !cut;
   if (cut) traces.kinds |= trace::anything;
   if (cut) traces.databases.clear();  // half a name may be another database's
   return traces;
+}
+
+std::vector<Reset> resets_of(std::string_view text, std::string_view encoding, Lexer::Strings strings) {
+  return Reading(mask_embedded_punctuation(text, encoding), strings, sql::Quoting::standard).read().resets;
 }
 
 std::string deallocated_name(std::string_view text) {

@@ -77,6 +77,7 @@ struct Traces {
   uint32_t kinds = 0;
   uint32_t pins = 0;                    // the kinds for which a successful statement is expected to pin its client
   uint32_t checks = 0;                  // the kinds of objects that the called functions can create
+  bool ambiguous = false;               // the text is complete, but only resets_of() can locate its resets
   std::vector<std::string> functions;   // with trace::function: their names, without the schema
   std::vector<std::string> settings;    // in small letters: PostgreSQL makes no difference
   std::vector<std::string> statements;  // the names behind PREPARE, EXECUTE and DEALLOCATE
@@ -101,6 +102,8 @@ bool may_leave_traces(std::string_view sql);
 bool part_may_leave_traces(std::string_view part);
 // For the few others. `cut`: more of it follows, which may be anything.
 Traces traces_of(std::string_view text, bool cut = false, sql::Quoting quoting = sql::Quoting::unknown);
+// For a complete text that PostgreSQL reads with these values of client_encoding and standard_conforming_strings.
+std::vector<Reset> resets_of(std::string_view text, std::string_view encoding, sql::Lexer::Strings strings);
 // False: by its words it takes no value from a sequence.
 bool may_draw(std::string_view sql);
 // Identifies a statement that may draw from a sequence by its beginning; never 0.
