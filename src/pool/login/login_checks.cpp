@@ -52,6 +52,9 @@ std::string startup_sql(const Server& server, const std::vector<Setting>& packet
   const auto is_date_style = [](const Setting& each) { return iequals(each.name, "datestyle"); };
   if (!server.start->date_style.empty() && std::ranges::any_of(packet, is_date_style))
     settings = "SET DateStyle=" + string_literal(server.start->date_style) + ';';
+  const bool functions = server.pool->access.setting_functions;
+  // PostgreSQL applies the defaults of the role and the database after the packet.
+  if (functions && server.start->quotes_all) settings += "SET LOCAL quote_all_identifiers=off;";
   for (Setting each : packet) {
     const std::string name = lower(each.name);
     if (name == "default_transaction_read_only" && server.pool->database->route == Route::replica) continue;
@@ -61,9 +64,8 @@ std::string startup_sql(const Server& server, const std::vector<Setting>& packet
     std::string& part = name == "exit_on_error" || name == "statement_timeout" ? last
                         : is_identity(name)                                    ? identity
                                                                                : settings;
-    part += set_statement(each, false, server.pool->access.setting_functions, true) + ';';
-    if (name == kTextSearchConfig && server.pool->access.setting_functions)
-      part += LoginQuery::text_search_config_sql();
+    part += set_statement(each, false, functions, true) + ';';
+    if (name == kTextSearchConfig && functions) part += server.login_query->text_search_config_sql();
   }
   const bool default_role =
       server.start->role != "none" && std::ranges::none_of(server.start->parameters.own, is_identity, &Setting::name);

@@ -84,7 +84,8 @@ std::string LoginQuery::start_sql() const {
 }
 
 // read_row() tells the statements apart by their numbers of columns.
-std::string LoginQuery::text_search_config_sql() {
+std::string LoginQuery::text_search_config_sql() const {
+  if (access_ != CatalogAccess::tables) return {};
   return "SELECT NULL," + hex_expression("pg_catalog.current_setting('default_text_search_config',true)") + ';';
 }
 

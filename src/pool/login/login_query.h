@@ -69,8 +69,8 @@ class LoginQuery {
   [[nodiscard]] std::string sql() const;
   // Statements that follow it on a new connection, for read_start().
   [[nodiscard]] std::string start_sql() const;
-  // A statement that reads text_search_config.
-  static std::string text_search_config_sql();
+  // A statement that reads text_search_config; empty if the role may lack the privileges.
+  [[nodiscard]] std::string text_search_config_sql() const;
   void read_row(std::string_view body);
   void read_error(std::string_view body);
 

@@ -41,16 +41,12 @@ inline bool has_utf8_session(const Server& server) {
   return server.traits.utf8 && parameters->values[0] == "UTF8";
 }
 
-// PostgreSQL reports a change only before ReadyForQuery.
-inline bool may_have_unreported_parser_settings(const Server& server) {
-  return (!server.requests.empty() || server.requests.unsynced_portal()) &&
-         (server.left.traces.kinds & (trace::parsing | trace::function)) != 0;
-}
-
-// For the client's next request.
+// For the client's next request. An earlier one may have changed the settings, which PostgreSQL reports only before
+// ReadyForQuery.
 inline sql::Quoting quoting_of(const ParameterSpace& space, const Server& server) {
-  if (may_have_unreported_parser_settings(server)) return sql::Quoting::unknown;
-  return space.parser_settings(*server.client->session.parameters)->quoting;
+  const bool changes = (!server.requests.empty() || server.requests.unsynced_portal()) &&
+                       (server.left.traces.kinds & (trace::parsing | trace::function)) != 0;
+  return changes ? sql::Quoting::unknown : space.parser_settings(*server.client->session.parameters)->quoting;
 }
 
 // No query may read or switch the parser settings for this statement. The client's parameters are current unless the

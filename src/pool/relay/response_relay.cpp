@@ -127,7 +127,10 @@ ResponseRelay::Response ResponseRelay::take_error(Server& server, MessageCursor&
   if (server.guard.active()) {
     if (std::string other = use<CommitGuard>().failed(server, cursor); !other.empty()) replacement = std::move(other);
   }
-  if (replacement.empty()) return Response::shown;
+  return replacement.empty() ? Response::shown : replace(server, cursor, replacement);
+}
+
+ResponseRelay::Response ResponseRelay::replace(Server& server, MessageCursor& cursor, std::string_view replacement) {
   use<Batch>().pass_before(cursor);
   use<Batch>().pass(replacement);
   use<RelayOutput>().send_batch(*server.client);  // while `replacement` exists
@@ -166,6 +169,8 @@ bool ResponseRelay::ends_server(Server& server, MessageCursor& cursor) {
     case wire::backend::notice_response:
       if (ends_server(server, cursor)) return Response::lost;
       server.guard.has_notice = true;
+      if (server.ours.insertions && !requests.hides_next() && cursor.whole())
+        return replace(server, cursor, server.ours.insertions->with_client_position(cursor.seen()));
       [[fallthrough]];
     case wire::backend::parameter_description:
     case wire::backend::data_row:

@@ -28,6 +28,7 @@ class ResponseRelay
   Response flush_and_close(Server& server, MessageCursor& cursor, std::string_view why);
   Response take_ready(Server& server, MessageCursor& cursor);
   Response take_error(Server& server, MessageCursor& cursor);
+  Response replace(Server& server, MessageCursor& cursor, std::string_view replacement);
   Response take_response(Server& server, MessageCursor& cursor);
   size_t end_transaction(Server& server, std::string_view rest);
   void on_error(Server& server, std::string_view body, bool expected);

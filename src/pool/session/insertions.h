@@ -22,7 +22,7 @@ class Insertions {
   [[nodiscard]] bool running() const { return running_ != 0; }
   // For each CommandComplete. True: it belongs to an inserted statement.
   bool complete(std::string_view tag);
-  // The ErrorResponse with the position in the client's text.
+  // The ErrorResponse or NoticeResponse with the position in the client's text.
   [[nodiscard]] std::string with_client_position(std::string_view error_message) const;
 
  private:

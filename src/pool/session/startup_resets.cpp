@@ -6,7 +6,6 @@
 #include "base/text.h"
 #include "pool/relay/batch.h"
 #include "pool/relay/internal_requests.h"
-#include "pool/relay/relay_text.h"
 #include "pool/relay/request_relay.h"
 #include "pool/session/text_search_config.h"
 #include "pool/sql/client_encoding.h"
@@ -146,8 +145,7 @@ std::vector<std::string> StartupResets::statements_after(Client& client, const R
     if (own && !reset.local) server.left.traces.kinds |= trace::listed;
     if (own && may_lack_privileges && !never_refused(setting.name) && !is_identity(setting.name))
       privileged.push_back(std::move(setting));
-    else if (functions && setting.name == kTextSearchConfig &&
-             (may_quote_all(server) || is_fully_quoted(setting.value)))
+    else if (functions && setting.name == kTextSearchConfig && may_quote_all(server))
       statements.push_back("SELECT " + set_text_search_config(setting.value, reset.local));
     else
       statements.push_back(set_statement(setting, reset.local, functions, may_quote_all(server)));
@@ -166,14 +164,11 @@ bool StartupResets::ready_for_query(Client& client, std::string_view text, Trace
     server.naming.forgets = true;
     if (use<RequestRelay>().waits_for_names(client)) return false;
   }
-  if (!traces.ambiguous || (traces.kinds & (trace::resets | trace::defaults)) == 0 || !server.requests.empty() ||
-      may_have_unreported_parser_settings(server))
-    return true;
-  const auto& known = parameters_.parser_settings(*client.session.parameters)->values;
-  const std::optional<std::string>&encoding = known[0], &standard_strings = known[1];
-  using Strings = sql::Lexer::Strings;
-  if (encoding && standard_strings)
-    traces.resets = resets_of(text, *encoding, *standard_strings == "on" ? Strings::standard : Strings::escapes);
+  // PostgreSQL reports a change of the encoding only before ReadyForQuery.
+  const std::optional<std::string>& encoding = client.session.parameters->values[0];
+  const bool known = encoding && server.requests.empty() && !server.requests.unsynced_portal();
+  if (traces.ambiguous && known && (traces.kinds & (trace::resets | trace::defaults)) != 0)
+    traces.resets = resets_of(text, *encoding);
   return true;
 }
 

@@ -5,8 +5,8 @@
 // The client receives no result of the inserted statements. DISCARD ALL cannot be rolled back, so an error in the
 // statements that follow it disconnects the client.
 //
-// This requires a text that is complete, signals no client and is read under known settings, and a statement whose
-// name the pooler manages. Otherwise SessionSettings restores the parameters after the query.
+// This requires a text that is complete and signals no client, a command whose place in it is certain, and a statement
+// whose name the pooler manages. Otherwise SessionSettings restores the parameters after the query.
 #pragma once
 
 #include "pool/component.h"

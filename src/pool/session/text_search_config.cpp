@@ -4,15 +4,12 @@
 
 namespace pgdba::pool {
 
-bool is_fully_quoted(std::string_view config) {
-  return config.starts_with('"') && config.ends_with('"');
-}
-
 std::string set_text_search_config(std::string_view config, bool local) {
+  const bool quoted = config.starts_with('"') && config.ends_with('"');
   return fmt::format(
-      "(SELECT pg_catalog.concat(pg_catalog.set_config('{0}','{1}',true),pg_catalog.set_config('{2}',{3},{4}),"
-      "pg_catalog.set_config('{0}',q,true)) IS NULL FROM pg_catalog.current_setting('{0}',true) q)",
-      "quote_all_identifiers", is_fully_quoted(config), kTextSearchConfig, string_literal(config), local);
+      "(SELECT pg_catalog.set_config('{0}','{1}',true) IS NULL OR pg_catalog.set_config('{2}',{3},{4}) IS NULL OR "
+      "pg_catalog.set_config('{0}',q,true) IS NULL FROM pg_catalog.current_setting('{0}',true) q)",
+      "quote_all_identifiers", quoted, kTextSearchConfig, string_literal(config), local);
 }
 
 std::string with_text_search_config(const std::string& call, const std::vector<Setting>& settings) {

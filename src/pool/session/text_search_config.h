@@ -15,8 +15,6 @@ namespace pgdba::pool {
 
 inline constexpr std::string_view kTextSearchConfig = "default_text_search_config";
 
-// Whether PostgreSQL stores this form under quote_all_identifiers.
-bool is_fully_quoted(std::string_view config);
 // A boolean expression that sets it and leaves quote_all_identifiers as it was.
 std::string set_text_search_config(std::string_view config, bool local);
 // `call` is a boolean expression that sets the parameter whose name is in column n, for a row of each of `settings`.

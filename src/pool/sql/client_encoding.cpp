@@ -29,11 +29,19 @@ size_t character_count(std::string_view text, std::string_view encoding) {
   return count;
 }
 
-std::string mask_embedded_punctuation(std::string_view text, std::string_view encoding) {
+std::optional<std::string> mask_embedded_punctuation(std::string_view text, std::string_view encoding) {
+  if (encoding == "SHIFT_JIS_2004") return std::nullopt;  // see kWideBackslash
   std::string masked(text);
+  bool in_masked_word = false;
   for (size_t at = 0; at < text.size();) {
+    if (in_masked_word && text[at] == '$') return std::nullopt;  // different tags of dollar quotes could become equal
+    in_masked_word = in_masked_word && sql::is_word(text[at]);
     const size_t end = std::min(text.size(), at + character_size(text.substr(at), encoding));
-    while (++at < end) masked[at] = sql::is_word(text[at]) ? text[at] : '_';
+    while (++at < end) {
+      if (sql::is_word(text[at])) continue;
+      masked[at] = '_';
+      in_masked_word = true;
+    }
   }
   return masked;
 }

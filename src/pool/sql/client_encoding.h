@@ -4,13 +4,18 @@
 #pragma once
 
 #include <cstddef>
+#include <optional>
 #include <string>
 #include <string_view>
 
 namespace pgdba::pool {
 
+// PostgreSQL converts this character of SHIFT_JIS_2004 to an ASCII backslash.
+inline constexpr std::string_view kWideBackslash = "\x81\x5f";
+
 size_t character_count(std::string_view text, std::string_view encoding);
 // The text with '_' for all ASCII punctuation that is part of a multibyte character, as it can be in SJIS.
-std::string mask_embedded_punctuation(std::string_view text, std::string_view encoding);
+// nullopt: the result could have other tokens than PostgreSQL reads.
+std::optional<std::string> mask_embedded_punctuation(std::string_view text, std::string_view encoding);
 
 }  // namespace pgdba::pool

@@ -128,7 +128,7 @@ void read_do_block(Lexer rest, sql::Quoting quoting, Traces& traces) {
     else if (token.kind == Token::Kind::string)
       body = token.value();
   }
-  if (plpgsql && body_sets_parser_setting(body)) traces.kinds |= trace::parser;
+  if (plpgsql ? body_sets_parser_setting(body) : mentions_parser_setting(body)) traces.kinds |= trace::parser;
   DoBlockReader reader(traces);
   if (plpgsql)
     reader.read_plpgsql(body, quoting);

@@ -4,6 +4,8 @@
 #include <array>
 #include <span>
 #include <string>
+#include <utility>
+#include <vector>
 
 #include "base/text.h"
 #include "pool/session/parameters.h"
@@ -44,6 +46,21 @@ Token next_operand_or_operator(Lexer& lexer) {
   return token;
 }
 
+// Adds the strings that it passes to `strings`.
+bool has_parser_set_command(std::string_view text, std::vector<std::string>& strings) {
+  Lexer lexer(text);
+  for (Token before, token = lexer.next(); !token.is_end(); before = token, token = lexer.next()) {
+    if (token.kind == Token::Kind::string) strings.push_back(token.value());
+    const bool begins = before.is_end() || before.is(';') || before.is_any({"begin", "then", "else", "loop"});
+    if (!begins || !token.is("set")) continue;
+    Lexer ahead = lexer;
+    Token name = ahead.next();
+    if (name.is_any({"local", "session"})) name = ahead.next();
+    if (name.is_any({"time", "xml"}) || is_read_by_parser(lower(name.text))) return true;  // TIME ZONE, XML OPTION
+  }
+  return false;
+}
+
 }  // namespace
 
 uint32_t parser_kinds(std::string_view setting) {
@@ -58,17 +75,14 @@ bool mentions_parser_setting(std::string_view bytes) {
 }
 
 bool body_sets_parser_setting(std::string_view body) {
-  Lexer lexer(body);
-  for (Token before, token = lexer.next(); !token.is_end(); before = token, token = lexer.next()) {
-    const bool is_command = token.is("set") && (before.is(';') || before.is_any({"begin", "then", "else", "loop"}));
-    if (!is_command && !token.is("set_config")) continue;
-    Lexer ahead = lexer;
-    Token name = ahead.next();
-    if (name.is('(') || name.is_any({"local", "session"})) name = ahead.next();
-    if (is_command && name.is_any({"time", "xml"})) return true;  // SET TIME ZONE, SET XML OPTION
-    if (is_read_by_parser(lower(name.text))) return true;
+  constexpr int kMaxNesting = 4;
+  std::vector<std::string> texts{std::string(body)};
+  for (int nesting = 0; nesting < kMaxNesting; ++nesting) {
+    for (const std::string& text : std::exchange(texts, {})) {
+      if (is_read_by_parser(lower(text)) || has_parser_set_command(text, texts)) return true;
+    }
   }
-  return false;
+  return !texts.empty();
 }
 
 bool is_bound_or_custom_name(Lexer lexer) {

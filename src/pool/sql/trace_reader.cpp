@@ -436,7 +436,8 @@ Traces traces_of(std::string_view text, bool cut, sql::Quoting quoting) {
   Reading standard(text, Lexer::Strings::standard, quoting);
   Traces traces = standard.read();
   if ((traces.kinds & trace::parsing) == trace::lexer && mentions_parser_setting(text)) traces.kinds |= trace::parser;
-  const bool ambiguous = standard.ambiguous() && quoting == sql::Quoting::unknown;
+  const bool ambiguous =
+      quoting == sql::Quoting::unknown && (standard.ambiguous() || text.find(kWideBackslash) != std::string_view::npos);
   if (!cut && !ambiguous) return traces;
   for (const Reset& reset : std::exchange(traces.resets, {})) traces.reset_names.push_back(reset.name);
   if (ambiguous) add_reading(traces, text, Lexer::Strings::escapes);
@@ -456,8 +457,13 @@ Traces traces_of(std::string_view text, bool cut, sql::Quoting quoting) {
   return traces;
 }
 
-std::vector<Reset> resets_of(std::string_view text, std::string_view encoding, Lexer::Strings strings) {
-  return Reading(mask_embedded_punctuation(text, encoding), strings, sql::Quoting::standard).read().resets;
+std::vector<Reset> resets_of(std::string_view text, std::string_view encoding) {
+  const std::optional<std::string> masked = mask_embedded_punctuation(text, encoding);
+  if (!masked) return {};
+  std::vector<Reset> resets = Reading(*masked, Lexer::Strings::standard, sql::Quoting::standard).read().resets;
+  const std::vector<Reset> others = Reading(*masked, Lexer::Strings::escapes, sql::Quoting::standard).read().resets;
+  resets.erase(std::ranges::mismatch(resets, others).in1, resets.end());
+  return resets;
 }
 
 std::string deallocated_name(std::string_view text) {

@@ -69,6 +69,7 @@ struct Reset {
   bool alone = false;  // the text has no other statement
   size_t ordinal = 0;  // among the text's SET and RESET commands, from 1
   size_t end = 0;      // the offset behind its last token
+  bool operator==(const Reset&) const = default;
 };
 
 struct Traces {
@@ -102,8 +103,9 @@ bool may_leave_traces(std::string_view sql);
 bool part_may_leave_traces(std::string_view part);
 // For the few others. `cut`: more of it follows, which may be anything.
 Traces traces_of(std::string_view text, bool cut = false, sql::Quoting quoting = sql::Quoting::unknown);
-// For a complete text that PostgreSQL reads with these values of client_encoding and standard_conforming_strings.
-std::vector<Reset> resets_of(std::string_view text, std::string_view encoding, sql::Lexer::Strings strings);
+// The first resets of a complete text in this client encoding, as far as their places are certain. They are the same
+// under both values of standard_conforming_strings, which a reload can change without notice.
+std::vector<Reset> resets_of(std::string_view text, std::string_view encoding);
 // False: by its words it takes no value from a sequence.
 bool may_draw(std::string_view sql);
 // Identifies a statement that may draw from a sequence by its beginning; never 0.

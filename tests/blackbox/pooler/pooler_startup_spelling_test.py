@@ -1,11 +1,9 @@
 """Startup parameters return after RESET under any quoting of strings and identifiers."""
-import re
-
 import pytest
 
 from harness import scenarios
 from harness.scenarios import outcome
-from harness.wire import FLUSH, bind, execute, message, parse, query, values_of
+from harness.wire import FLUSH, bind, execute, fields_of, message, parse, query, values_of
 
 postgres, same = scenarios.postgres, scenarios.same  # fixtures
 
@@ -33,36 +31,53 @@ def test_reset_beside_a_character_that_ends_in_a_backslash(same, encoding, codec
     same(scenario, [value] * sql.count("select"))
 
 
-@pytest.mark.parametrize("pipelined", [False, True])
-def test_reset_is_located_under_the_current_string_syntax(same, pipelined):
-    """With standard strings, the first RESET would be the command and the second a part of a string."""
+def test_reset_is_located_in_an_encoding_that_the_previous_query_has_set(same):
     def scenario(at):
         client = at.connect(work_mem="7MB")
-        client.send(query("set standard_conforming_strings = off"))
-        if not pipelined:
-            client.finish()
-        client.send(query(r"select 'a\'; reset all; '; reset all; show work_mem; --'"))
-        if pipelined:
-            client.finish()
-        return first_values(client)
-    same(scenario, ["a'; reset all; ", "7MB"])
+        client.send(query("set client_encoding = SJIS"), encoded_query("select E'表'; reset work_mem; show work_mem", "shift_jis"))
+        client.finish()
+        return first_values(client, "shift_jis")
+    same(scenario, ["表", "7MB"])
 
 
-def test_nothing_is_inserted_into_a_string_before_a_change_has_been_reported(same):
+@pytest.mark.parametrize("initial, change, sql, expected", [
+    ("on", "set standard_conforming_strings = off", r"select 'a\'; reset all; --'", "a'; reset all; --"),
+    ("off", "table standard_strings", r"select 'a\' || $$'; reset all; $$", "a\\'; reset all; ")])
+def test_nothing_is_inserted_into_a_string_before_a_change_has_been_reported(same, initial, change, sql, expected):
     def scenario(at):
-        client = at.connect(work_mem="7MB")
-        client.send(parse("", "set standard_conforming_strings = off"), bind(""), execute(), FLUSH)
+        at.administer("create view standard_strings as select set_config('standard_conforming_strings', 'on', false);"
+                      "grant select on standard_strings to public")
+        client = at.connect(work_mem="7MB", standard_conforming_strings=initial)
+        client.send(parse("", change), bind(""), execute(), FLUSH)
         client.until("C")
-        return outcome(client, r"select 'a\'; reset all; --'")
-    same(scenario, "a'; reset all; --")
+        return outcome(client, sql)
+    same(scenario, expected)
+
+
+@pytest.mark.parametrize("encoding, sql", [("SJIS", "select $ソ$ $タ$; reset all; $ソ$, E'表'".encode("shift_jis")),
+                                           ("SHIFT_JIS_2004", b"select E'\x81\x5f\\' || $$'; reset all; $$")])
+def test_nothing_is_inserted_into_a_dollar_quoted_string(same, encoding, sql):
+    def scenario(at):
+        client = at.connect(client_encoding=encoding)
+        client.send(message(b"Q", sql + b"\0"))
+        return [value.split(";")[1:] for value in first_values(client, "latin1")]
+    same(scenario, [[" reset all", " "]])
+
+
+def test_warning_position_refers_to_the_clients_text(same):
+    def scenario(at):
+        client = at.connect(standard_conforming_strings="off")
+        client.send(query(r"reset all; select 'a\'b'"))
+        return [fields_of(body)["P"] for kind, body in client.finish() if kind == "N"]
+    same(scenario, ["19"])
 
 
 def test_error_position_counts_multibyte_characters(same):
     def scenario(at):
         client = at.connect(client_encoding="SJIS")
         client.send(encoded_query("select E'一二三四五六七八九十百千表'; reset all; select missing", "shift_jis"))
-        return [re.search(rb"\0P(\d+)", body)[1] for kind, body in client.until("Z") if kind == "E"]
-    same(scenario, [b"44"])
+        return [fields_of(body)["P"] for kind, body in client.until("Z") if kind == "E"]
+    same(scenario, ["44"])
 
 
 @pytest.mark.parametrize("startup, expected", [({**QUOTE_ALL, **CONFIG}, QUOTED), ({**CONFIG, **QUOTE_ALL}, PLAIN)], ids=["quoted", "plain"])
@@ -99,3 +114,33 @@ def test_startup_text_search_config_is_resolved_under_the_startup_search_path(sa
         at.occupy_server()
         return outcome(client, SHOW), outcome(client, f"set search_path = public; reset default_text_search_config; {SHOW}")
     same(scenario, ("tenant.own", "tenant.own"))
+
+
+def test_role_default_does_not_quote_the_startup_text_search_config(same):
+    def scenario(at):
+        at.administer("alter role shop set quote_all_identifiers = on")
+        client = at.connect(**CONFIG)
+        return outcome(client, SHOW), outcome(client, f"reset all; {SHOW}"), outcome(client, "show quote_all_identifiers")
+    same(scenario, (PLAIN, PLAIN, "on"))
+
+
+def test_reset_of_a_quoted_text_search_config_takes_no_snapshot(same):
+    def scenario(at):
+        at.administer('drop schema if exists "App" cascade; create schema "App"; grant usage on schema "App" to public;'
+                      'create text search configuration "App"."Own" (copy = english)')
+        client = at.connect(default_text_search_config='"App"."Own"')
+        return outcome(client, f"begin; reset all; set transaction isolation level repeatable read; {SHOW}")
+    same(scenario, '"App"."Own"')
+
+
+@pytest.mark.parametrize("function", ["convert_to", "encode", "concat"])
+def test_text_search_config_needs_no_further_privileges(same, function):
+    def scenario(at):
+        at.administer(f"revoke execute on function {function} from public")
+        try:
+            client = at.connect(**CONFIG)
+            at.occupy_server()
+            return outcome(client, SHOW)
+        finally:
+            at.administer(f"grant execute on function {function} to public")
+    same(scenario, PLAIN)

@@ -294,7 +294,8 @@ def test_function_does_not_keep_constants_in_another_clients_time_zone(same):
     same(scenario, ["0", "-32400"] * 2, default_pool_size=1)
 
 
-@pytest.mark.parametrize("change", ["do $$begin set local time zone 'Asia/Tokyo'; end$$", "select to_tokyo()"])
+@pytest.mark.parametrize("change", ["do $$begin set local time zone 'Asia/Tokyo'; end$$", "select to_tokyo()",
+                                    "do $$begin execute format('set local timezone = %L', 'Asia/Tokyo'); end$$"])
 def test_function_does_not_keep_constants_of_a_time_zone_that_was_set_indirectly(same, change):
     def scenario(at):
         at.administer("create function midnight() returns int language plpgsql as $$begin return extract(epoch from timestamptz '1970-01-01'); end$$;"

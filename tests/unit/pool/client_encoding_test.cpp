@@ -21,6 +21,11 @@ TEST(ClientEncoding, MasksOnlyPunctuationWithinACharacter) {
   EXPECT_EQ(mask_embedded_punctuation("\xe8\xa1\xa8\\'", "UTF8"), "\xe8\xa1\xa8\\'");
 }
 
+TEST(ClientEncoding, DoesNotMaskTheTagOfADollarQuote) {
+  EXPECT_EQ(mask_embedded_punctuation("$\x83\\x$", "SJIS"), std::nullopt);
+  EXPECT_EQ(mask_embedded_punctuation("'\x83\\', $$", "SJIS"), "'\x83_', $$");
+}
+
 TEST(ClientEncoding, AcceptsAnIncompleteCharacter) {
   for (const char* encoding : {"UTF8", "SJIS", "GB18030", "EUC_JP"}) {
     EXPECT_EQ(character_count("x\xe8", encoding), 2U);

@@ -34,9 +34,13 @@ TEST(ParserDependence, ABlockChangesOneOnlyByACommandOrACall) {
   };
   for (const char* body :
        {"set local time zone 'CET'", "null; set DateStyle = 'DMY'", "if x then set xml option document",
-        "perform pg_catalog.set_config('TimeZone', 'CET', true)"})
+        "perform pg_catalog.set_config('TimeZone', 'CET', true)",
+        "perform set_config(cast('timezone' as text), a, true)", "execute format('set local time zone %L', a)",
+        "execute 'select set_config(''timezone'', $1, true)' using a",
+        "do 'begin execute ''set local datestyle = dmy''; end'", "perform run('set local timezone = 0')"})
     EXPECT_EQ(kinds(body), trace::parser) << body;
-  for (const char* body : {"perform timezone('utc', now())", "update t set timezone = 'CET'", "set local role x"})
+  for (const char* body : {"perform timezone('utc', now())", "update t set timezone = 'CET'", "set local role x",
+                           "execute 'update t set timezone = $1' using a"})
     EXPECT_EQ(kinds(body), 0U) << body;
 }
 
