@@ -54,7 +54,9 @@ std::string startup_sql(const Server& server, const std::vector<Setting>& packet
     settings = "SET DateStyle=" + string_literal(server.start->date_style) + ';';
   const bool functions = server.pool->access.setting_functions;
   // PostgreSQL applies the defaults of the role and the database after the packet.
-  if (functions && server.start->quotes_all) settings += "SET LOCAL quote_all_identifiers=off;";
+  const auto is_config = [](const Setting& each) { return iequals(each.name, kTextSearchConfig); };
+  if (functions && server.start->quotes_all && std::ranges::any_of(packet, is_config))
+    settings += "SET LOCAL quote_all_identifiers=off;";
   for (Setting each : packet) {
     const std::string name = lower(each.name);
     if (name == "default_transaction_read_only" && server.pool->database->route == Route::replica) continue;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <utility>
 
 #include "base/text.h"
 #include "pool/relay/batch.h"
@@ -138,6 +139,8 @@ std::vector<std::string> StartupResets::statements_after(Client& client, const R
   const bool functions = client.pool->access.setting_functions;
   // Only RESET ALL and DISCARD ALL reset a parameter that the current role may not set.
   const bool may_lack_privileges = functions && reset.name == "all" && may_have_other_role(server);
+  // Switching quote_all_identifiers would hide an earlier RESET of it from the restore after the query.
+  const bool may_switch_quoting = functions && may_quote_all(server) && (reset.name == "all" || !server.left.undone);
   std::vector<std::string> statements;
   std::vector<Setting> privileged;
   for (Setting& setting : affected(client, reset)) {
@@ -145,7 +148,7 @@ std::vector<std::string> StartupResets::statements_after(Client& client, const R
     if (own && !reset.local) server.left.traces.kinds |= trace::listed;
     if (own && may_lack_privileges && !never_refused(setting.name) && !is_identity(setting.name))
       privileged.push_back(std::move(setting));
-    else if (functions && setting.name == kTextSearchConfig && may_quote_all(server))
+    else if (may_switch_quoting && setting.name == kTextSearchConfig)
       statements.push_back("SELECT " + set_text_search_config(setting.value, reset.local));
     else
       statements.push_back(set_statement(setting, reset.local, functions, may_quote_all(server)));
@@ -169,6 +172,9 @@ bool StartupResets::ready_for_query(Client& client, std::string_view text, Trace
   const bool known = encoding && server.requests.empty() && !server.requests.unsynced_portal();
   if (traces.ambiguous && known && (traces.kinds & (trace::resets | trace::defaults)) != 0)
     traces.resets = resets_of(text, *encoding);
+  if (!traces.resets.empty() && encoding && has_wide_backslash(text, *encoding)) {
+    for (Reset& reset : std::exchange(traces.resets, {})) traces.reset_names.push_back(std::move(reset.name));
+  }
   return true;
 }
 

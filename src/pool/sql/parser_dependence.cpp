@@ -76,10 +76,11 @@ bool mentions_parser_setting(std::string_view bytes) {
 
 bool body_sets_parser_setting(std::string_view body) {
   constexpr int kMaxNesting = 4;
+  const bool calls = lower(body).find("set_config") != std::string::npos;
   std::vector<std::string> texts{std::string(body)};
   for (int nesting = 0; nesting < kMaxNesting; ++nesting) {
     for (const std::string& text : std::exchange(texts, {})) {
-      if (is_read_by_parser(lower(text)) || has_parser_set_command(text, texts)) return true;
+      if ((calls && is_read_by_parser(lower(text))) || has_parser_set_command(text, texts)) return true;
     }
   }
   return !texts.empty();

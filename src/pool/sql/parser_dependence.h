@@ -15,8 +15,8 @@ namespace pgdba::pool {
 uint32_t parser_kinds(std::string_view setting);
 // Whether the name of such a setting occurs anywhere in these bytes, in any letter case.
 bool mentions_parser_setting(std::string_view bytes);
-// Whether a PL/pgSQL body, or a string that it may execute, has a SET command for such a setting or a string that is
-// the name of one.
+// Whether a PL/pgSQL body, or a string that it may execute, has a SET command for such a setting, or has both
+// set_config() and a string that is the name of one.
 bool body_sets_parser_setting(std::string_view body);
 // For the first argument of set_config(), before which `lexer` stands: whether it is a parameter, whose value is
 // examined at the Bind, or begins with the prefix of a custom setting.

@@ -436,8 +436,7 @@ Traces traces_of(std::string_view text, bool cut, sql::Quoting quoting) {
   Reading standard(text, Lexer::Strings::standard, quoting);
   Traces traces = standard.read();
   if ((traces.kinds & trace::parsing) == trace::lexer && mentions_parser_setting(text)) traces.kinds |= trace::parser;
-  const bool ambiguous =
-      quoting == sql::Quoting::unknown && (standard.ambiguous() || text.find(kWideBackslash) != std::string_view::npos);
+  const bool ambiguous = standard.ambiguous() && quoting == sql::Quoting::unknown;
   if (!cut && !ambiguous) return traces;
   for (const Reset& reset : std::exchange(traces.resets, {})) traces.reset_names.push_back(reset.name);
   if (ambiguous) add_reading(traces, text, Lexer::Strings::escapes);

@@ -144,3 +144,27 @@ def test_text_search_config_needs_no_further_privileges(same, function):
         finally:
             at.administer(f"grant execute on function {function} to public")
     same(scenario, PLAIN)
+
+
+def test_restoring_a_text_search_config_does_not_set_the_quoting_for_the_session(same):
+    def scenario(at):
+        first, second = at.connect(**CONFIG), at.connect(**CONFIG)
+        first.sql("set quote_all_identifiers = on")
+        return outcome(second, "select source from pg_settings where name = 'quote_all_identifiers'")
+    same(scenario, "default", default_pool_size=1)
+
+
+def test_reset_of_the_text_search_config_keeps_the_startup_quoting_that_a_function_has_reset(same):
+    def scenario(at):
+        client = at.connect(**QUOTE_ALL, **CONFIG)
+        client.sql("select run('reset quote_all_identifiers'); reset default_text_search_config")
+        return outcome(client, "show quote_all_identifiers")
+    same(scenario, "on")
+
+
+def test_full_width_backslash_of_sjis_does_not_delay_the_startup_parameters(same):
+    def scenario(at):
+        client = at.connect(client_encoding="SJIS")
+        client.send(encoded_query("reset all; select $$＼データ$$", "shift_jis"))
+        return first_values(client, "shift_jis")
+    same(scenario, ["＼データ"])

@@ -40,7 +40,7 @@ TEST(ParserDependence, ABlockChangesOneOnlyByACommandOrACall) {
         "do 'begin execute ''set local datestyle = dmy''; end'", "perform run('set local timezone = 0')"})
     EXPECT_EQ(kinds(body), trace::parser) << body;
   for (const char* body : {"perform timezone('utc', now())", "update t set timezone = 'CET'", "set local role x",
-                           "execute 'update t set timezone = $1' using a"})
+                           "perform current_setting('TimeZone')", "execute 'update t set timezone = $1' using a"})
     EXPECT_EQ(kinds(body), 0U) << body;
 }
 
