@@ -104,7 +104,10 @@ void append_own(std::string& sql, const std::vector<Setting>& from, const std::v
   for (const Setting& setting : to) {
     if (setting.name == kUnlisted) continue;
     const std::string* known = find_setting(from, setting.name);
-    if (!is_identity(setting.name) && (known == nullptr || *known != setting.value)) append_setting(sql, setting, functions);
+    if (is_identity(setting.name) || (known != nullptr && *known == setting.value)) continue;
+    append_setting(sql, setting, functions);
+    // set_text_search_config() can have marked it as the session's own.
+    if (setting.name == kTextSearchConfig && find_setting(to, "quote_all_identifiers") == nullptr) sql += "RESET quote_all_identifiers;";
   }
 }
 

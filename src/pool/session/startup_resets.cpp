@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <charconv>
-#include <utility>
 
 #include "base/text.h"
 #include "pool/relay/batch.h"
@@ -172,9 +171,6 @@ bool StartupResets::ready_for_query(Client& client, std::string_view text, Trace
   const bool known = encoding && server.requests.empty() && !server.requests.unsynced_portal();
   if (traces.ambiguous && known && (traces.kinds & (trace::resets | trace::defaults)) != 0)
     traces.resets = resets_of(text, *encoding);
-  if (!traces.resets.empty() && encoding && has_wide_backslash(text, *encoding)) {
-    for (Reset& reset : std::exchange(traces.resets, {})) traces.reset_names.push_back(std::move(reset.name));
-  }
   return true;
 }
 

@@ -29,12 +29,9 @@ size_t character_count(std::string_view text, std::string_view encoding) {
   return count;
 }
 
-bool has_wide_backslash(std::string_view text, std::string_view encoding) {
-  return encoding == "SHIFT_JIS_2004" && text.find("\x81\x5f") != std::string_view::npos;
-}
-
 std::optional<std::string> mask_embedded_punctuation(std::string_view text, std::string_view encoding) {
-  if (has_wide_backslash(text, encoding)) return std::nullopt;
+  // PostgreSQL converts this character to an ASCII backslash.
+  if (encoding == "SHIFT_JIS_2004" && text.find("\x81\x5f") != std::string_view::npos) return std::nullopt;
   std::string masked(text);
   bool in_masked_word = false;
   for (size_t at = 0; at < text.size();) {

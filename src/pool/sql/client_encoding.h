@@ -11,8 +11,6 @@
 namespace pgdba::pool {
 
 size_t character_count(std::string_view text, std::string_view encoding);
-// Whether the text may have a multibyte character that PostgreSQL converts to an ASCII backslash.
-bool has_wide_backslash(std::string_view text, std::string_view encoding);
 // The text with '_' for all ASCII punctuation that is part of a multibyte character, as it can be in SJIS.
 // nullopt: the result could have other tokens than PostgreSQL reads.
 std::optional<std::string> mask_embedded_punctuation(std::string_view text, std::string_view encoding);

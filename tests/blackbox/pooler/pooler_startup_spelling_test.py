@@ -55,7 +55,7 @@ def test_nothing_is_inserted_into_a_string_before_a_change_has_been_reported(sam
 
 
 @pytest.mark.parametrize("encoding, sql", [("SJIS", "select $ソ$ $タ$; reset all; $ソ$, E'表'".encode("shift_jis")),
-                                           ("SHIFT_JIS_2004", b"select E'\x81\x5f\\' || $$'; reset all; $$")])
+                                           ("SHIFT_JIS_2004", b"select E'\x95\\' || E'\x81\x5f\\' || $$'; reset all; $$")])
 def test_nothing_is_inserted_into_a_dollar_quoted_string(same, encoding, sql):
     def scenario(at):
         client = at.connect(client_encoding=encoding)
@@ -146,9 +146,11 @@ def test_text_search_config_needs_no_further_privileges(same, function):
     same(scenario, PLAIN)
 
 
-def test_restoring_a_text_search_config_does_not_set_the_quoting_for_the_session(same):
+@pytest.mark.parametrize("quoting", ["on", "off"])
+def test_restoring_a_text_search_config_does_not_set_the_quoting_for_the_session(same, quoting):
     def scenario(at):
-        first, second = at.connect(**CONFIG), at.connect(**CONFIG)
+        first, second = at.connect(), at.connect()
+        second.sql(f"set quote_all_identifiers = {quoting}; set default_text_search_config = german; reset quote_all_identifiers")
         first.sql("set quote_all_identifiers = on")
         return outcome(second, "select source from pg_settings where name = 'quote_all_identifiers'")
     same(scenario, "default", default_pool_size=1)
