@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 from typing import IO, Any, Iterator, Sequence
 
 from blackbox.harness.processes import descendants
@@ -94,6 +95,10 @@ def _stop(processes: list[subprocess.Popen[str]]) -> None:
         for member in family:
             with contextlib.suppress(PermissionError):
                 member.kill()
+    # A killed process needs the processor to exit, which can take long at idle priority.
+    deadline = time.monotonic() + GRACE_SECONDS
+    while time.monotonic() < deadline and any(member.alive() for member in family):
+        time.sleep(0.05)
 
 
 @contextlib.contextmanager
