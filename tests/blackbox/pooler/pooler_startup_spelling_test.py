@@ -2,6 +2,7 @@
 import pytest
 
 from harness import scenarios
+from harness.postgres import HAS_ESCAPE_STRINGS
 from harness.scenarios import outcome
 from harness.wire import FLUSH, bind, execute, fields_of, message, parse, query, values_of
 
@@ -10,6 +11,7 @@ postgres, same = scenarios.postgres, scenarios.same  # fixtures
 SHOW = "show default_text_search_config"
 PLAIN, QUOTED = "pg_catalog.english", '"pg_catalog"."english"'
 CONFIG, QUOTE_ALL = {"default_text_search_config": "english"}, {"quote_all_identifiers": "on"}
+needs_escape_strings = pytest.mark.skipif(not HAS_ESCAPE_STRINGS, reason="this version rejects standard_conforming_strings = off")
 
 
 def encoded_query(sql, codec):
@@ -40,6 +42,7 @@ def test_reset_is_located_in_an_encoding_that_the_previous_query_has_set(same):
     same(scenario, ["表", "7MB"])
 
 
+@needs_escape_strings
 @pytest.mark.parametrize("initial, change, sql, expected", [
     ("on", "set standard_conforming_strings = off", r"select 'a\'; reset all; --'", "a'; reset all; --"),
     ("off", "table standard_strings", r"select 'a\' || $$'; reset all; $$", "a\\'; reset all; ")])
@@ -64,6 +67,7 @@ def test_nothing_is_inserted_into_a_dollar_quoted_string(same, encoding, sql):
     same(scenario, [[" reset all", " "]])
 
 
+@needs_escape_strings
 def test_warning_position_refers_to_the_clients_text(same):
     def scenario(at):
         client = at.connect(standard_conforming_strings="off")
