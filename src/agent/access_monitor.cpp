@@ -111,11 +111,8 @@ Task<bool> AccessMonitor::inspect_catalogs() {
     const auto updated = co_await rotation_.update_roles(db_);
     if (!updated) catalog_problems_.push_back("could not set the rotated passwords: " + updated.error().text);
   }
-  if (facts->slots_exhausted) {
-    catalog_problems_.emplace_back(
-        "PostgreSQL refuses new connections because max_connections is reached: close idle sessions, or raise "
-        "postgresql.parameters.max_connections with pgdba cluster config set");
-  }
+  if (facts->slots_exhausted)
+    catalog_problems_.push_back(fmt::format("PostgreSQL refuses new connections because {}", kConnectionLimitAdvice));
   if (facts->database_limit_reached && !facts->in_recovery) {
     catalog_problems_.push_back(
         fmt::format("database {} has reached its connection limit, which blocks pg_rewind and the pooler's password "

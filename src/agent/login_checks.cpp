@@ -211,6 +211,8 @@ std::string LoginChecks::describe(const Test& test, const Failure& failure) cons
     return text + "; update the stored password: " + source_.advice(purpose, role, local_.settings().cluster_name);
   if (message.find("pg_hba.conf") != std::string_view::npos)
     return fmt::format("{}; correct postgresql.pg_hba of {}, then pgdba cluster reload", text, member);
+  if (purpose == RolePurpose::superuser && message.find("too many clients") != std::string_view::npos)
+    return fmt::format("{}; {}", text, kConnectionLimitAdvice);
   return text;
 }
 

@@ -18,6 +18,10 @@
 
 namespace pgdba::agent {
 
+inline constexpr const char* kConnectionLimitAdvice =
+    "max_connections is reached: close idle sessions, or raise postgresql.parameters.max_connections with pgdba "
+    "cluster config set";
+
 class LoginChecks {
  public:
   LoginChecks(net::Loop& loop, rest::Node& node, LocalPg& local, const PasswordSource& source)

@@ -107,11 +107,24 @@ def test_a_leader_without_free_connections_is_not_healthy(make_cluster):
     dba = Administrator(cluster)
     conninfo = cluster.endpoints.conninfo([cluster.primary().port])
     with contextlib.ExitStack() as sessions:
-        with pytest.raises(Unreachable, match="too many clients"):
-            for _ in range(101):
-                sessions.callback(Session(conninfo, 30).close)
+        def connect():
+            return sessions.enter_context(contextlib.closing(Session(conninfo, 30)))
+
+        def use_all_connections():
+            with pytest.raises(Unreachable, match="too many clients"):
+                for _ in range(101):
+                    connect()
+        first = connect()
+        use_all_connections()
         dba.wait_reported("max_connections is reached")
         assert not cluster.status()["healthy"]
+
+        # Without a connection of its own, the agent cannot count the sessions.
+        def reported_without_connection():
+            first.query("select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'pgdba_access'", 30)
+            use_all_connections()
+            return "too many clients already; max_connections is reached" in str(cluster.status())
+        wait_until("the advice follows a refused login", 60, reported_without_connection, every=0.5)
     dba.wait_ok()
 
 
