@@ -1,6 +1,9 @@
 // Changes the role of a site. The leader's agent decides each step (agent/sites/site_api.h); this asks and reports.
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <optional>
+
 #include "base/human.h"
 #include "ops/action.h"
 #include "ops/sites/cluster_role.h"
@@ -10,6 +13,8 @@
 namespace pgdba::ops {
 
 namespace {
+
+constexpr Duration kSiteReconnectTime = 10s;  // twice the default of wal_retrieve_retry_interval
 
 std::string site_bytes(int64_t bytes) {
   return bytes == 0 ? "0 B" : human_bytes(static_cast<uint64_t>(bytes));
@@ -38,6 +43,7 @@ class SiteRoleChanger {
  private:
   void restart_timeout() { wait_.set_deadline(action_.context.loop.after(from_seconds(options_.timeout_s))); }
   Outcome<wire::JsonValue> request();
+  bool wait_for_streaming(const wire::JsonValue& site, const std::string& reason);
   Outcome<void> confirm(const std::string& what);
   Outcome<void> confirm_change(const wire::JsonValue& site);
   Outcome<void> confirm_rewind(const wire::JsonValue& wal);
@@ -49,6 +55,7 @@ class SiteRoleChanger {
   wire::JsonValue order_;
   Sight status_;
   Wait wait_{BootTime(), 200ms};
+  std::optional<Wait> reconnection_;
   ClusterRoleChange result_;
 };
 
@@ -68,6 +75,16 @@ Outcome<wire::JsonValue> SiteRoleChanger::request() {
   if (answer->status != 200 || !body)
     return give_up(Exit::failed, client::message_of(*answer), action_.status_command());
   return *body;
+}
+
+// A standby leader reconnects whenever its connection settings change, as they do just after a swap of roles.
+// Returns true if a refused demotion should be requested again.
+bool SiteRoleChanger::wait_for_streaming(const wire::JsonValue& site, const std::string& reason) {
+  if (options_.action != "demote" || site.text("role") != "primary" || !site["other"].boolean("reachable"))
+    return false;
+  const Duration limit = std::min(kSiteReconnectTime, from_seconds(options_.timeout_s));
+  if (!reconnection_) reconnection_.emplace(action_.context.loop.after(limit), 200ms);
+  return reconnection_->more(progress_, reason);
 }
 
 Outcome<void> SiteRoleChanger::confirm(const std::string& what) {
@@ -144,6 +161,8 @@ Outcome<ClusterRoleChange> SiteRoleChanger::run() {
     if (!answer) return tl::unexpected(answer.error());
     const std::string result = answer->text("result"), reason = answer->text("reason");
     if (result == "done") return finish((*answer)["site"]).map([&] { return result_; });
+    if (result == "refused" && wait_for_streaming((*answer)["site"], reason)) continue;
+    reconnection_.reset();
     if (result == "refused") return give_up(Exit::refused, reason, answer->text("hint"));
     if (result == "ready" || result == "diverged") {
       const auto sure = result == "ready" ? confirm_change((*answer)["site"]) : confirm_rewind((*answer)["diverged"]);

@@ -5,6 +5,7 @@ import pathlib
 import shutil
 import socket
 import tempfile
+import threading
 import time
 
 import pytest
@@ -75,6 +76,21 @@ def unlinked(program):
     with Sites() as sites:
         sites.create_first(1)
         yield sites
+
+
+def test_a_demotion_waits_for_the_other_site_to_reconnect(unlinked):
+    unlinked.create_second()
+    first, standby = unlinked.first, unlinked.second.db1
+    startup = direct(standby, "select pid from pg_stat_activity where backend_type = 'startup'").out.strip()
+    standby.command("kill", "-STOP", startup)  # only this process starts a WAL receiver
+    standby.command("kill", direct(standby, "select pid from pg_stat_wal_receiver").out.strip())
+    first.wait("the end of streaming", lambda status: not status["site"]["streaming"])
+    assert "not streaming" in first.cluster("demote", code=REFUSED).err
+
+    resume = threading.Timer(2, standby.command, ["kill", "-CONT", startup])
+    resume.start()
+    swap(first, unlinked.second)
+    resume.join()
 
 
 def test_two_commands_create_a_site_that_can_take_over(unlinked, tmp_path):
