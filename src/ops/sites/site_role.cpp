@@ -64,6 +64,8 @@ Outcome<wire::JsonValue> SiteRoleChanger::request() {
   wire::JsonValue waiting;
   waiting.set("result", "wait");
   status_ = action_.look_again();
+  if (status_.pause)  // since the command began
+    return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume" + action_.target.flag());
   const MemberSight* leader = status_.leader_sight();
   if (leader == nullptr || !leader->status) return waiting.set("reason", "this site has no reachable leader");
   result_.leader = leader->name;

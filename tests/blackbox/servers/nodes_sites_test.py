@@ -87,6 +87,12 @@ def test_a_demotion_waits_for_the_other_site_to_reconnect(unlinked):
     first.wait("the end of streaming", lambda status: not status["site"]["streaming"])
     assert "not streaming" in first.cluster("demote", code=REFUSED).err
 
+    pause = threading.Timer(2, first.cluster, ["pause"])
+    pause.start()
+    assert "the cluster is paused" in first.cluster("demote", code=REFUSED).err
+    pause.join()
+    first.cluster("resume")
+
     resume = threading.Timer(2, standby.command, ["kill", "-CONT", startup])
     resume.start()
     swap(first, unlinked.second)
