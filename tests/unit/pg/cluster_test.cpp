@@ -131,9 +131,9 @@ TEST_F(Cluster, NoPositionBeforeLocalWalIsExhausted) {
   ASSERT_TRUE(b_.streams_from(a_));
   b_.ask("select pg_wal_replay_pause()");
   a_.ask("insert into public.t select generate_series(1, 300000)");
-  Lsn end = a_.look().answers->flush_lsn;
-  ASSERT_TRUE(
-      a_.ok(a_.run(write_wal(*a_.server, a_.in(10s)))));  // the record in whose middle `end` may be is whole now
+  // The end of a record. The primary's flush position can be inside one, of which the standby would have only a part.
+  const Lsn end = parse_lsn(a_.ask("select pg_logical_emit_message(true, 'test', 'end')")).value_or(Lsn{});
+  ASSERT_TRUE(end.valid());
   ASSERT_TRUE(b_.until([&](const LocalPg& pg) { return pg.answers && pg.answers->flush_lsn >= end; }));
   EXPECT_LT(b_.last.answers->replay_lsn, end);
   EXPECT_TRUE(b_.last.answers->replay_paused);
