@@ -6,6 +6,7 @@
 
 #include "base/human.h"
 #include "base/text.h"
+#include "deploy/wait.h"
 
 namespace pgdba::ops {
 
@@ -88,6 +89,14 @@ Outcome<net::Response> ClusterAction::send(const std::string& endpoint, const st
     return give_up(Exit::refused, fmt::format("{} rejected the credentials: {}", endpoint, client::message_of(*answer)), next);
   }
   return *answer;
+}
+
+Outcome<net::Response> ClusterAction::patch_config(const std::string& patch) {
+  const deploy::Wait wait(context.loop.after(10s), 50ms);
+  for (;;) {
+    auto answer = send(client::best_endpoint(before), "PATCH", "/config", patch, 10s);
+    if (!answer || answer->status != 409 || !wait.more()) return answer;
+  }
 }
 
 Outcome<std::string> ClusterAction::fetch_config() {

@@ -46,8 +46,7 @@ Done pause(Context& context, const PauseOptions& options) {
     return Exit::done;
   }
   if (auto sure = options.pause ? Outcome<void>() : confirm_resume(progress, action.before); !sure) return tl::unexpected(sure.error());
-  auto answer = action.send(client::best_endpoint(action.before), "PATCH", "/config",
-                            options.pause ? "{\"pause\": true}" : "{\"pause\": null}", 10s);
+  auto answer = action.patch_config(options.pause ? R"({"pause": true})" : R"({"pause": null})");
   if (!answer) return tl::unexpected(answer.error());
   if (answer->status >= 300) return give_up(Exit::failed, client::message_of(*answer), action.status_command());
   auto after = action.wait_until(seen_by_all, context.loop.after(from_seconds(options.timeout_s)));

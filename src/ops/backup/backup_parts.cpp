@@ -182,8 +182,7 @@ Outcome<void> BackupSite::read_config() {
 }
 
 Outcome<void> BackupSite::patch_config(const wire::JsonValue& patch) const {
-  auto answer = action->send(client::best_endpoint(action->before), "PATCH", "/config",
-                             wire::format_json_value(patch, JsonStyle::compact), 10s);
+  auto answer = action->patch_config(wire::format_json_value(patch, JsonStyle::compact));
   if (!answer) return tl::unexpected(answer.error());
   if (answer->status >= 300)
     return give_up(Exit::failed, client::message_of(*answer), "pgdba cluster config show" + flag());

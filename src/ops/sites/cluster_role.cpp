@@ -60,7 +60,7 @@ Outcome<ClusterRoleChange> change_standby_section(ClusterAction& action, const C
     const auto sure =
         progress.confirm(promote ? "Promote this standby cluster?" : "Make this cluster a standby cluster?");
     if (!sure) return tl::unexpected(sure.error());
-    const auto answer = action.send(client::best_endpoint(action.before), "PATCH", "/config", patch, 10s);
+    const auto answer = action.patch_config(patch);
     if (!answer) return tl::unexpected(answer.error());
     if (answer->status >= 300) return give_up(Exit::failed, client::message_of(*answer), action.status_command());
   }

@@ -12,7 +12,7 @@ import threading
 import pytest
 import yaml
 
-from harness.journal import Journal
+from harness.journal import CheckedThread, Journal
 from harness.waiting import stays, wait_until
 
 
@@ -254,6 +254,27 @@ def test_pause_keeps_the_agents_hands_off(cluster):
         stays("no replica is promoted", cluster.ttl + 2, lambda: not [node for node in cluster.primaries() if node is not leader], every=0.2)
     finally:
         cluster.run("cluster", "resume", "--name", cluster.name, "--yes")
+    cluster.wait_healthy(90)
+
+
+def test_pause_and_resume_succeed_during_other_configuration_changes(cluster):
+    node, finished = cluster.replicas()[0], threading.Event()
+
+    def change_repeatedly():
+        value = 1000
+        while not finished.wait(0.002):
+            value += 1
+            assert node.rest("/config", "PATCH", {"max_timelines_history": value})[0] in (200, 409)
+    other = CheckedThread(change_repeatedly)
+    other.start()
+    try:
+        for command in ("pause", "resume") * 8:
+            cluster.run("cluster", command, "--name", cluster.name, "--yes")
+    finally:
+        finished.set()
+        other.join()
+        cluster.run("cluster", "resume", "--name", cluster.name, "--yes")
+    wait_until("the setting is removed", 30, lambda: node.rest("/config", "PATCH", {"max_timelines_history": None})[0] == 200)
     cluster.wait_healthy(90)
 
 
