@@ -105,11 +105,11 @@ Task<wire::JsonValue> SiteApi::execute(wire::JsonValue order) {
     if (action == "unlink") co_return co_await unlink(order.boolean("dry_run"));
     model::SiteConfig config = *link_.config();
     const model::Revision revision = node_.cluster()->config->mod;
-    if (config.state != own.state) continue;
+    if (config.state != own.state || node_.cluster()->config->value.pause != own.paused) continue;
     const ha::OtherSite other = co_await link_.query(true);
     const ha::SiteStep step = next_step(own, other, order.boolean("force"), ha::SiteRules());
     if (step.kind == Kind::done) co_return site_result("done");
-    if (step.kind == Kind::wait) co_return site_result("wait", step.reason);
+    if (step.kind == Kind::wait) co_return site_result("wait", step.reason, step.hint);
     if (step.kind == Kind::refuse) co_return site_result("refused", step.reason, step.hint);
     wire::JsonValue saved;
     if (step.kind == Kind::save) {

@@ -99,20 +99,31 @@ model::SiteState SiteLink::informed_state() const {
 
 ha::SiteStanding SiteLink::standing() const {
   if (!config_) return ha::SiteStanding::current;
-  if (informed_state().superseded) return ha::SiteStanding::superseded;
+  if (informed_state().superseded || ha::must_stop_demoted_primary(own_role(), promotion_))
+    return ha::SiteStanding::superseded;
   return checked_ ? ha::SiteStanding::current : ha::SiteStanding::unchecked;
 }
 
-model::SiteReport SiteLink::own_report() const {
+model::SiteReport SiteLink::own_role() const {
   model::SiteReport out;
-  if (!config_) return out;
-  out.link = config_->link;
   out.state = config_->state;
+  if (const model::ClusterView* cluster = node_.cluster()) {
+    out.stopped = cluster->term && cluster->term->value.cause == "standby";
+    out.paused = cluster->config && cluster->config->value.pause;
+  }
+  const model::LocalPg& pg = local_.reading();
+  out.writable = pg.answers ? !pg.answers->in_recovery : pg.process != model::PgProcess::stopped && !pg.standby_signal;
+  return out;
+}
+
+model::SiteReport SiteLink::own_report() const {
+  if (!config_) return {};
+  model::SiteReport out = own_role();
+  out.link = config_->link;
   out.address = address_;
   out.member = node_.settings().name;
   out.leader = node_.believes_leader();
   if (const model::ClusterView* cluster = node_.cluster(); cluster != nullptr && cluster->term) {
-    out.stopped = cluster->term->value.cause == "standby";
     out.demoted_at = cluster->term->value.demoted_at;
     out.successor = std::ranges::any_of(cluster->members, [&](const auto& entry) {
       const model::Member& member = entry.second.value;

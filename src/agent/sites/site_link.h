@@ -48,6 +48,7 @@ class SiteLink {
   };
 
   [[nodiscard]] model::SiteState informed_state() const;
+  [[nodiscard]] model::SiteReport own_role() const;  // only `state`, `stopped`, `paused` and `writable`
   [[nodiscard]] std::optional<uint64_t> lag_against(const model::SiteReport& other) const;
   [[nodiscard]] bool reachable() const;
   [[nodiscard]] bool streaming() const;

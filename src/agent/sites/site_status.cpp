@@ -60,9 +60,18 @@ void SiteLink::describe(wire::PgdbaStatus& out) const {
     out.problems.emplace_back("this site is superseded by the other site: pgdba cluster demote");
     return;
   }
-  if (!node_.believes_leader()) return;
+  const model::SiteReport own = own_role();
+  const bool changing = own.stopped == own.state.primary();
+  if (changing && own.paused && (own.writable || node_.believes_leader())) {
+    out.problems.push_back(fmt::format("the {} of this site is paused{}: pgdba cluster resume",
+                                       own.stopped ? "promotion" : "demotion",
+                                       own.writable ? ", and its primary still accepts writes" : ""));
+  }
+  if (!node_.believes_leader() || changing) return;
   if (reachable() && !config_->state.primary() && !contact_->report.state.primary()) {
-    out.warnings.emplace_back("neither site accepts writes; on one of them, run: pgdba cluster promote");
+    out.warnings.emplace_back(contact_->report.stopped
+                                  ? "neither site accepts writes; on one of them, run: pgdba cluster promote"
+                                  : "the other site may accept writes until its demotion has finished");
   } else if (loop_.now() >= healthy_at_ + kSiteWarningDelay) {
     if (!reachable()) out.warnings.push_back("could not reach the other site: " + error_);
     if (reachable() && config_->state.primary())

@@ -85,6 +85,9 @@ SiteStep finish_site_promotion(const SiteReport& own) {
 
 std::optional<SiteStep> site_demotion_obstacle(const OtherSite& other) {
   if (other && other->leader && (other->streaming || other->state.primary())) return std::nullopt;
+  if (other && other->state.superseded)
+    return site_refuses("the other site is superseded, so it could not take over",
+                        "pgdba cluster demote   on the other site, then retry");
   return site_refuses(
       fmt::format("the other site is {}, so it could not take over", other ? "not streaming" : "unreachable"),
       "pgdba cluster demote --force   to stop accepting writes anyway");
@@ -108,7 +111,14 @@ SiteState after_report(SiteState own, const SiteState& other, const SiteRules& r
   return own;
 }
 
-SiteStep next_promotion_step(const SiteReport& own, const OtherSite& other, bool force, const SiteRules& rules) {
+bool must_stop_demoted_primary(const SiteReport& own, int64_t other_promotion, const SiteRules& rules) {
+  return rules.x8_stop_demoted_primary && own.state.standby && !own.stopped && own.writable &&
+         other_promotion > own.state.generation;
+}
+
+namespace {
+
+SiteStep site_promotion_step(const SiteReport& own, const OtherSite& other, bool force, const SiteRules& rules) {
   if (own.state.primary()) {
     const SiteState informed = other ? after_report(own.state, other->state, rules) : own.state;
     return informed.superseded ? site_stores(informed) : finish_site_promotion(own);
@@ -128,7 +138,7 @@ SiteStep next_promotion_step(const SiteReport& own, const OtherSite& other, bool
   return site_stores(promoted_site(own.state, other, rules.x4_all_wal ? other->demoted_at : Lsn{}, rules));
 }
 
-SiteStep next_demotion_step(const SiteReport& own, const OtherSite& other, bool force, const SiteRules& rules) {
+SiteStep site_demotion_step(const SiteReport& own, const OtherSite& other, bool force, const SiteRules& rules) {
   SiteState next = own.state;
   next.standby = true;
   next.superseded = next.promoting = false;
@@ -156,6 +166,23 @@ SiteStep next_demotion_step(const SiteReport& own, const OtherSite& other, bool 
   if (follows && (!own.streaming || !same_site_timeline(own.wal.back(), other->wal.back())))
     return site_waits("the standby leader does not stream from the other site yet");
   return {};
+}
+
+// A refusal must mean that nothing was changed, so a change that has begun waits for the end of the pause.
+SiteStep hold_site_in_pause(const SiteReport& own, SiteStep step) {
+  if (!own.paused || step.kind == SiteStep::Kind::done) return step;
+  const bool begun = own.state.promoting || own.stopped == own.state.primary() || step.kind == SiteStep::Kind::wait;
+  return {begun ? SiteStep::Kind::wait : SiteStep::Kind::refuse, "the cluster is paused", "pgdba cluster resume"};
+}
+
+}  // namespace
+
+SiteStep next_promotion_step(const SiteReport& own, const OtherSite& other, bool force, const SiteRules& rules) {
+  return hold_site_in_pause(own, site_promotion_step(own, other, force, rules));
+}
+
+SiteStep next_demotion_step(const SiteReport& own, const OtherSite& other, bool force, const SiteRules& rules) {
+  return hold_site_in_pause(own, site_demotion_step(own, other, force, rules));
 }
 
 }  // namespace pgdba::ha

@@ -56,7 +56,6 @@ class SiteRoleChanger {
   Sight status_;
   Wait wait_{BootTime(), 200ms};
   std::optional<Wait> reconnection_;
-  bool may_be_stored_ = false;
   ClusterRoleChange result_;
 };
 
@@ -65,13 +64,10 @@ Outcome<wire::JsonValue> SiteRoleChanger::request() {
   wire::JsonValue waiting;
   waiting.set("result", "wait");
   status_ = action_.look_again();
-  if (status_.pause && !may_be_stored_)  // a refusal means that nothing was changed
-    return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume" + action_.target.flag());
   const MemberSight* leader = status_.leader_sight();
   if (leader == nullptr || !leader->status) return waiting.set("reason", "this site has no reachable leader");
   result_.leader = leader->name;
   const Duration timeout = options_.action == "demote" ? from_seconds(options_.timeout_s) + 30s : Duration(30s);
-  may_be_stored_ = !order_.boolean("dry_run");
   const auto answer = action_.send(leader->endpoint, "POST", wire::kSitePath, wire::format_json_value(order_), timeout);
   if (!answer && answer.error().exit == Exit::refused) return tl::unexpected(answer.error());
   if (!answer) return waiting.set("reason", answer.error().text);
@@ -84,7 +80,9 @@ Outcome<wire::JsonValue> SiteRoleChanger::request() {
 // A standby leader reconnects whenever its connection settings change, as they do just after a swap of roles.
 // Returns true if a refused demotion should be requested again.
 bool SiteRoleChanger::wait_for_streaming(const wire::JsonValue& site, const std::string& reason) {
-  if (options_.action != "demote" || site.text("role") != "primary" || !site["other"].boolean("reachable"))
+  const wire::JsonValue& other = site["other"];
+  if (options_.action != "demote" || status_.pause || site.text("role") != "primary" || !other.boolean("reachable") ||
+      other.text("role") != "standby")
     return false;
   const Duration limit = std::min(kSiteReconnectTime, from_seconds(options_.timeout_s));
   if (!reconnection_) reconnection_.emplace(action_.context.loop.after(limit), 200ms);
@@ -187,9 +185,10 @@ Outcome<ClusterRoleChange> SiteRoleChanger::run() {
       progress_.plan(fmt::format("would wait: {}\n", reason));
       return result_;
     }
-    if (!wait_.more(progress_, reason))
-      return give_up(Exit::timed_out, fmt::format("timed out: {}. Rerun the command to continue", reason),
-                     action_.status_command());
+    if (wait_.more(progress_, reason)) continue;
+    const std::string hint = answer->text("hint");
+    return give_up(Exit::timed_out, fmt::format("timed out: {}. Rerun the command to continue", reason),
+                   hint.empty() ? action_.status_command() : hint);
   }
 }
 

@@ -1,4 +1,5 @@
 """A second site: its creation, a swap of roles, a disaster, and faults of the link. The sites are 20 ms apart."""
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -97,6 +98,30 @@ def test_a_demotion_waits_for_the_other_site_to_reconnect(unlinked):
     resume.start()
     swap(first, unlinked.second)
     resume.join()
+
+
+def test_a_primary_whose_demotion_is_paused_stops_at_a_later_promotion(unlinked):
+    unlinked.create_second()
+    first, second = unlinked.first, unlinked.second
+    checkpointer = direct(first.db1, "select pid from pg_stat_activity where backend_type = 'checkpointer'").out.strip()
+    first.db1.command("kill", "-STOP", checkpointer)  # a demotion begins with a checkpoint
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        demotion = pool.submit(first.cluster, "demote", "--timeout", DEADLINE)
+        wait_until("the demotion is stored", DEADLINE, lambda: first.status()["site"]["role"] == "standby")
+        first.cluster("pause")
+        first.db1.command("kill", "-CONT", checkpointer)
+        direct(first.db1, "insert into t values (1)")
+        status = first.status()
+        assert not status["healthy"] and "still accepts writes" in str(status["problems"]) and "neither site" not in str(status)
+        second.wait("a warning", lambda status: "may accept writes" in str(status["warnings"]))
+
+        second.cluster("promote", "--force")
+        second.db1.psql("insert into t values (2)")
+        wait_until("the first site is stopped", DEADLINE, lambda: direct(first.db1, "select 1", code=None).code != 0)
+        first.cluster("resume")
+        assert "waiting: the cluster is paused" in demotion.result().err
+    first.wait_for(rows(2), "2")
+    swap(second, first)
 
 
 def test_two_commands_create_a_site_that_can_take_over(unlinked, tmp_path):

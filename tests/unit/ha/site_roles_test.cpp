@@ -10,8 +10,8 @@
 namespace pgdba::ha {
 namespace {
 
-// Two sites with concurrent commands, stale reports, a link that fails, and commands that are killed. Each WAL record
-// is one byte long and has a unique identifier, so the checks do not depend on common_wal_end().
+// Two sites with concurrent commands, stale reports, a link that fails, pauses, and commands that are killed. Each WAL
+// record is one byte long and has a unique identifier, so the checks do not depend on common_wal_end().
 class TwoSites {
  public:
   TwoSites(uint32_t seed, const SiteRules& rules) : random_(seed), rules_(rules), may_force_(seed % 2 == 0) {
@@ -21,6 +21,7 @@ class TwoSites {
     for (Site& site : sites_) {
       site.now.leader = site.now.confirmed = site.now.serving = true;
       site.now.wal = {{1, "initial", Lsn{1}}};
+      site.now.writable = !site.now.stopped;
       site.stale = site.now;
     }
   }
@@ -51,6 +52,7 @@ class TwoSites {
   struct Site {
     model::SiteReport now, stale;
     int revision = 0;
+    int64_t other_promotion = 0;
     std::vector<int> records = {0};
     std::array<std::optional<Command>, 2> commands;
   };
@@ -68,26 +70,39 @@ class TwoSites {
 
   void event(Site& site, const Site& other) {
     switch (random_() % 10) {
-      case 0: return site.now.stopped ? void() : write(site);
+      case 0: return site.now.writable ? write(site) : void();
       case 1: return change_term(site);
       case 2: return replicate(site, other);
-      case 3:
-        if (connected_) store(site, after_report(site.now.state, (one_in(3) ? other.stale : other.now).state, rules_));
-        return;
+      case 3: return connected_ ? poll(site, one_in(3) ? other.stale : other.now) : void();
       case 4:
         connected_ = !one_in(4);
         if (one_in(4)) site.stale = site.now;
         if (one_in(4)) site.commands = {};
+        if (one_in(site.now.paused ? 2 : 12)) {
+          site.now.paused = !site.now.paused;
+          ++site.revision;
+        }
         return;
       default: return advance(site.commands[random_() % 2], site, other);
     }
   }
 
+  void poll(Site& site, const model::SiteReport& other) {
+    if (other.state.primary()) site.other_promotion = std::max(site.other_promotion, other.state.generation);
+    store(site, after_report(site.now.state, other.state, rules_));
+  }
+
   // What the lock holder does with the configuration.
   void change_term(Site& site) {
     model::SiteReport& now = site.now;
+    if (now.paused && !now.state.superseded) {
+      if (must_stop_demoted_primary(now, site.other_promotion, rules_)) now.writable = false;
+      if (now.writable && site.other_promotion > now.state.generation) violation_ = "writable after a later promotion";
+      return;
+    }
     if (now.stopped != now.state.primary()) return;
     now.stopped = !now.stopped;
+    now.writable = !now.stopped;
     now.streaming = false;
     now.demoted_at = now.stopped ? now.wal.back().end : Lsn{};
     if (now.stopped) return;
@@ -133,6 +148,7 @@ class TwoSites {
     for (size_t i = step.fork.bytes; saves && i < site.records.size(); ++i) saved_.insert(site.records[i]);
     if ((saves || step.kind == SiteStep::Kind::store) && command->revision == site.revision) {
       forced_ = forced_ || (command->promote && command->force);
+      if (site.now.paused) violation_ = "role stored in a pause";
       store(site, step.state);
     }
     command.reset();
@@ -169,7 +185,8 @@ TEST(SiteRoles, each_rule_is_necessary) {
                                         {&SiteRules::x4_all_wal, "lost write"},
                                         {&SiteRules::x5_yield_to_later, "no single winner"},
                                         {&SiteRules::x6_distinct_generations, "no single winner"},
-                                        {&SiteRules::x7_save_first, "unsaved WAL discarded"}}) {
+                                        {&SiteRules::x7_save_first, "unsaved WAL discarded"},
+                                        {&SiteRules::x8_stop_demoted_primary, "writable after a later promotion"}}) {
     SiteRules rules;
     rules.*rule = false;
     uint32_t seed = 0;
@@ -197,6 +214,33 @@ TEST(SiteRoles, a_leader_without_data_forces_a_promotion_only_if_another_member_
   const SiteStep step = next_promotion_step(own, std::nullopt, true);
   EXPECT_EQ(step.kind, SiteStep::Kind::store);
   EXPECT_TRUE(step.state.primary());
+}
+
+TEST(SiteRoles, a_pause_refuses_a_new_change_and_delays_one_that_has_begun) {
+  model::SiteReport own;
+  own.paused = own.serving = true;
+  own.wal = {{1, "a", Lsn{10}}};
+  EXPECT_EQ(next_promotion_step(own, std::nullopt, false).kind, SiteStep::Kind::done);
+  EXPECT_EQ(next_demotion_step(own, std::nullopt, true).kind, SiteStep::Kind::refuse);
+  own.state.standby = true;
+  EXPECT_EQ(next_demotion_step(own, std::nullopt, true).kind, SiteStep::Kind::wait);
+  own.stopped = true;
+  EXPECT_EQ(next_demotion_step(own, std::nullopt, true).kind, SiteStep::Kind::done);
+  EXPECT_EQ(next_promotion_step(own, std::nullopt, true).kind, SiteStep::Kind::refuse);
+  own.state.promoting = true;
+  EXPECT_EQ(next_promotion_step(own, std::nullopt, false).kind, SiteStep::Kind::wait);
+  own.state = {};
+  const SiteStep step = next_promotion_step(own, std::nullopt, false);
+  EXPECT_EQ(step.kind, SiteStep::Kind::wait);
+  EXPECT_EQ(step.reason, "the cluster is paused");
+}
+
+TEST(SiteRoles, a_superseded_site_must_be_demoted_before_the_primary_site) {
+  model::SiteReport other;
+  other.leader = other.state.superseded = true;
+  const SiteStep step = next_demotion_step({}, other, false);
+  EXPECT_EQ(step.kind, SiteStep::Kind::refuse);
+  EXPECT_EQ(step.hint, "pgdba cluster demote   on the other site, then retry");
 }
 
 TEST(SiteRoles, a_new_leader_without_the_required_wal_streams_again) {
