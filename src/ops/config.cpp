@@ -279,7 +279,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
                                ? ""
                                : describe_changes(*changes).substr(0, describe_changes(*changes).size() - 1)));
   if (auto sure = progress.confirm("Apply these changes?"); !sure) return tl::unexpected(sure.error());
-  auto answer = action.send(client::best_endpoint(action.before), "PATCH", "/config", *patch, 10s);
+  auto answer = action.patch_config(*patch);
   if (!answer) return tl::unexpected(answer.error());
   if (answer->status == 409)
     return give_up(Exit::failed, "the configuration was changed concurrently: " + client::message_of(*answer),
@@ -290,8 +290,10 @@ Done config_set(Context& context, const ConfigOptions& options) {
   // Patroni answers by what its last round saw: for a moment still what was.
   auto in_force = [&](const Sight&) {
     auto now = action.fetch_config();
-    auto rest = now ? wire::diff_config(patched->json, *now) : fail(Errc::unavailable, "");
-    return rest && rest->empty();
+    if (!now) return false;
+    if (const auto rest = wire::diff_config(patched->json, *now); rest && rest->empty()) return true;
+    const auto repeated = wire::patch_config(*now, *patch);  // other settings may have changed meanwhile
+    return repeated && !repeated->changed;
   };
   if (!action.wait_until(in_force, context.loop.after(10s)))
     return give_up(Exit::failed, "the stored configuration differs from the submitted one", "pgdba cluster config show");

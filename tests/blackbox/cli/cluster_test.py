@@ -257,7 +257,7 @@ def test_pause_keeps_the_agents_hands_off(cluster):
     cluster.wait_healthy(90)
 
 
-def test_pause_and_resume_succeed_during_other_configuration_changes(cluster):
+def test_commands_succeed_during_other_configuration_changes(cluster):
     node, finished = cluster.replicas()[0], threading.Event()
 
     def change_repeatedly():
@@ -270,6 +270,8 @@ def test_pause_and_resume_succeed_during_other_configuration_changes(cluster):
     try:
         for command in ("pause", "resume") * 8:
             cluster.run("cluster", command, "--name", cluster.name, "--yes")
+        for setting in ("primary_stop_timeout=600", "primary_stop_timeout=null") * 2:
+            cluster.run("cluster", "config", "set", setting, "--name", cluster.name, "--yes")
     finally:
         finished.set()
         other.join()
