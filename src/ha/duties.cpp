@@ -72,6 +72,7 @@ void rest_in_pause(Parts& parts, Step& step) {
   if (!step.keys().config && step.no_cluster() && step.running() && parts.disk.record())
     step.report_problem(
         "etcd lost its data during a pause; to recover, stop PostgreSQL on every member: pg_ctl stop --no-wait");
+  if (step.in_standby_term() && step.is_primary()) return step.report_problem(model::kPromotedInStandbyCluster);
   if (owner && step.is_primary()) {
     parts.tenure.note_leading(step);
     if (!parts.switchover.proceed(step) && (step.sync_active() || !step.keys().config)) parts.primary.lead(step);

@@ -81,6 +81,7 @@ struct StandbyClusterRules {
   bool c5_required_position = true;  // a planned promotion needs all WAL of the other site
   bool c6_demoted_reads = true;      // a former primary blocks clients while the remote primary may lack its WAL
   bool c7_voters_have_all_wal = true;  // the sync set of a promotion lists only members that have all WAL
+  bool c9_stop_promoted_leader = true;  // a standby leader whose server was promoted outside pgdba stops it
 };
 
 // For an etcd without a trace of the cluster.

@@ -71,6 +71,9 @@ inline constexpr const char* kRemoteStandby = "a remote standby";
 // A warning of the leader, which the command that requested the promotion repeats.
 inline constexpr const char* kPromotedWithoutArchive =
     "the cluster was promoted without reaching the end of its archive, so commits may be missing; see the agent's log";
+// A problem of a paused member, for which `cluster resume` asks for confirmation.
+inline constexpr const char* kPromotedInStandbyCluster =
+    "PostgreSQL was promoted outside pgdba and accepts writes in a standby cluster; pgdba cluster resume stops it";
 
 // What this node's PostgreSQL is meant to be configured as, beside the parameters that come from the dynamic
 // configuration. ApplyConfig writes all of it; `loaded` in LocalPg tells what the running server has taken.
@@ -207,6 +210,14 @@ struct LocalPg {
   // cause. Nothing suggests that the server is faulty.
   bool access_refused = false;
   bool pending_restart_outdated = false;  // it has not been read since the parameters last changed
+
+  // Of a server that is not stopped. Without a response, the files decide. A running primary has standby.signal too
+  // (G2), so pg_control is also checked.
+  [[nodiscard]] bool may_be_primary() const {
+    if (answers) return !answers->in_recovery;
+    const bool in_production = control && control->state == ControlState::in_production;
+    return !standby_signal || ((query_timed_out || access_refused) && in_production);
+  }
 };
 
 // What this member knows of its cluster, on its disk beside the data directory: all that is left when etcd's data is lost and

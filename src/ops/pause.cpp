@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "model/local.h"
 #include "ops/action.h"
 
 namespace pgdba::ops {
@@ -11,6 +12,12 @@ namespace pgdba::ops {
 namespace {
 
 Outcome<void> confirm_resume(Progress& progress, const Sight& sight) {
+  if (const MemberSight* leader = sight.leader_sight();
+      leader != nullptr && leader->status && leader->status->pgdba &&
+      std::ranges::count(leader->status->pgdba->problems, model::kPromotedInStandbyCluster) > 0) {
+    progress.warn(fmt::format("the standby leader {} was promoted; resuming stops it, and can discard its writes", leader->name));
+    return progress.confirm("Resume anyway?");
+  }
   std::vector<std::string> unlocked;
   for (const MemberSight& member : sight.members) {
     if (is_unlocked_primary(sight, member)) unlocked.push_back(member.name);

@@ -112,7 +112,7 @@ model::SiteReport SiteLink::own_role() const {
     out.paused = cluster->config && cluster->config->value.pause;
   }
   const model::LocalPg& pg = local_.reading();
-  out.writable = pg.answers ? !pg.answers->in_recovery : pg.process != model::PgProcess::stopped && !pg.standby_signal;
+  out.writable = pg.process != model::PgProcess::stopped && pg.may_be_primary();
   return out;
 }
 

@@ -66,9 +66,11 @@ void SiteLink::describe(wire::PgdbaStatus& out) const {
     out.problems.push_back(fmt::format("the {} of this site is paused{}: pgdba cluster resume",
                                        own.stopped ? "promotion" : "demotion",
                                        own.writable ? ", and its primary still accepts writes" : ""));
+  } else if (own.state.standby && !own.stopped && own.writable) {
+    out.warnings.emplace_back("this site accepts writes until its demotion has finished");
   }
-  if (!node_.believes_leader() || changing) return;
-  if (reachable() && !config_->state.primary() && !contact_->report.state.primary()) {
+  if (!node_.believes_leader()) return;
+  if (!changing && reachable() && !config_->state.primary() && !contact_->report.state.primary()) {
     out.warnings.emplace_back(contact_->report.stopped
                                   ? "neither site accepts writes; on one of them, run: pgdba cluster promote"
                                   : "the other site may accept writes until its demotion has finished");

@@ -37,16 +37,12 @@ void LocalServer::completed(const Step& step, const Finished& finished) {
 }
 
 void LocalServer::note_role(const Step& step) {
-  const model::LocalPg& pg = step.pg();
   if (step.stopped()) {
     // An observation from before the start of a primary must not disarm its guardian.
     if (step.local_ready()) may_write_ = false;
     return;
   }
-  // Without a response, the files decide. A running primary has standby.signal too (G2), so pg_control is also checked.
-  const bool unobserved = pg.query_timed_out || pg.access_refused;
-  const bool in_production = pg.control && pg.control->state == model::ControlState::in_production;
-  if (pg.answers ? !pg.answers->in_recovery : !pg.standby_signal || (unobserved && in_production)) may_write_ = true;
+  if (step.pg().may_be_primary()) may_write_ = true;
 }
 
 void LocalServer::mark_panic(Step& step) const {

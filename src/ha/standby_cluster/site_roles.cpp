@@ -169,20 +169,20 @@ SiteStep site_demotion_step(const SiteReport& own, const OtherSite& other, bool 
 }
 
 // A refusal must mean that nothing was changed, so a change that has begun waits for the end of the pause.
-SiteStep hold_site_in_pause(const SiteReport& own, SiteStep step) {
+SiteStep hold_site_in_pause(const SiteReport& own, bool begun, SiteStep step) {
   if (!own.paused || step.kind == SiteStep::Kind::done) return step;
-  const bool begun = own.state.promoting || own.stopped == own.state.primary() || step.kind == SiteStep::Kind::wait;
   return {begun ? SiteStep::Kind::wait : SiteStep::Kind::refuse, "the cluster is paused", "pgdba cluster resume"};
 }
 
 }  // namespace
 
 SiteStep next_promotion_step(const SiteReport& own, const OtherSite& other, bool force, const SiteRules& rules) {
-  return hold_site_in_pause(own, site_promotion_step(own, other, force, rules));
+  const bool begun = own.state.promoting || own.state.primary();
+  return hold_site_in_pause(own, begun, site_promotion_step(own, other, force, rules));
 }
 
 SiteStep next_demotion_step(const SiteReport& own, const OtherSite& other, bool force, const SiteRules& rules) {
-  return hold_site_in_pause(own, site_demotion_step(own, other, force, rules));
+  return hold_site_in_pause(own, own.state.standby, site_demotion_step(own, other, force, rules));
 }
 
 }  // namespace pgdba::ha

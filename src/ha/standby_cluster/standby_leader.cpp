@@ -11,6 +11,7 @@
 #include "ha/standby_cluster/remote_follower.h"
 #include "ha/standby_cluster/remote_primary.h"
 #include "ha/standby_cluster/standby_term.h"
+#include "ha/step/postgres.h"
 #include "ha/step/timelines.h"
 #include "ha/waits.h"
 
@@ -20,6 +21,10 @@ using model::DataDir;
 using model::PgState;
 
 void StandbyLeader::lead(Step& step) {
+  if (server_.may_write() && !step.stopped() && step.rules.c9_stop_promoted_leader) {
+    step.say("stopping a PostgreSQL server that was promoted outside pgdba");
+    return stop_now(step, step.state());
+  }
   if (step.copying()) {
     follower_.note_copy_begun();
     if (!step.of_remote_primary())

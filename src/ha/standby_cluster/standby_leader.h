@@ -3,6 +3,8 @@
 // Invariant: it keeps the lock only while it has data, or is copying it from the remote primary. It refuses a
 // reinitialization that would discard unsaved WAL (C4).
 //
+// Invariant (C9): its server accepts no writes. One that was promoted outside pgdba is stopped.
+//
 // Invariant: a running standby leader resigns for a switchover only when a candidate is within maximum_lag_on_failover
 // of its position at the request. The remote primary may have removed the WAL that the candidate lacks.
 // A manual failover and a cluster with a WAL archive accept any lag.

@@ -56,6 +56,7 @@ class SiteRoleChanger {
   Sight status_;
   Wait wait_{BootTime(), 200ms};
   std::optional<Wait> reconnection_;
+  bool may_be_stored_ = false;
   ClusterRoleChange result_;
 };
 
@@ -64,10 +65,14 @@ Outcome<wire::JsonValue> SiteRoleChanger::request() {
   wire::JsonValue waiting;
   waiting.set("result", "wait");
   status_ = action_.look_again();
+  // Agents of earlier versions do not check for a pause. A refusal means that nothing was changed.
+  if (status_.pause && !may_be_stored_)
+    return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume" + action_.target.flag());
   const MemberSight* leader = status_.leader_sight();
   if (leader == nullptr || !leader->status) return waiting.set("reason", "this site has no reachable leader");
   result_.leader = leader->name;
   const Duration timeout = options_.action == "demote" ? from_seconds(options_.timeout_s) + 30s : Duration(30s);
+  may_be_stored_ = may_be_stored_ || !order_.boolean("dry_run");
   const auto answer = action_.send(leader->endpoint, "POST", wire::kSitePath, wire::format_json_value(order_), timeout);
   if (!answer && answer.error().exit == Exit::refused) return tl::unexpected(answer.error());
   if (!answer) return waiting.set("reason", answer.error().text);

@@ -107,7 +107,7 @@ def test_a_primary_whose_demotion_is_paused_stops_at_a_later_promotion(unlinked)
     first.db1.command("kill", "-STOP", checkpointer)  # a demotion begins with a checkpoint
     with concurrent.futures.ThreadPoolExecutor() as pool:
         demotion = pool.submit(first.cluster, "demote", "--timeout", DEADLINE)
-        wait_until("the demotion is stored", DEADLINE, lambda: first.status()["site"]["role"] == "standby")
+        wait_until("the demotion is stored", DEADLINE, lambda: "this site accepts writes until" in str(first.status()["warnings"]))
         first.cluster("pause")
         first.db1.command("kill", "-CONT", checkpointer)
         direct(first.db1, "insert into t values (1)")
@@ -122,6 +122,22 @@ def test_a_primary_whose_demotion_is_paused_stops_at_a_later_promotion(unlinked)
         assert "waiting: the cluster is paused" in demotion.result().err
     first.wait_for(rows(2), "2")
     swap(second, first)
+
+
+def test_a_standby_leader_that_was_promoted_in_a_pause_is_stopped(unlinked):
+    unlinked.create_second()
+    first, second = unlinked.first, unlinked.second
+    second.cluster("pause")
+    direct(second.db1, "select pg_promote()")
+    direct(second.db1, "insert into t values (1)")
+    second.wait("a problem", lambda status: not status["healthy"] and "promoted outside pgdba" in str(status["problems"]))
+    assert "can discard its writes" in second.db1.pgdba("cluster", "resume", code=REFUSED).err
+    second.cluster("resume")
+    second.wait_for("select pg_is_in_recovery(), count(*) from t", "t|1")
+    second.wait("the next step", lambda status: "cluster reinit db1 --force" in str(status["warnings"]))
+    second.cluster("reinit", "db1", "--force")
+    first.db1.psql("insert into t values (2)")
+    second.wait_for(rows(1, 2), "2")
 
 
 def test_two_commands_create_a_site_that_can_take_over(unlinked, tmp_path):

@@ -227,6 +227,11 @@ TEST(SiteRoles, a_pause_refuses_a_new_change_and_delays_one_that_has_begun) {
   own.stopped = true;
   EXPECT_EQ(next_demotion_step(own, std::nullopt, true).kind, SiteStep::Kind::done);
   EXPECT_EQ(next_promotion_step(own, std::nullopt, true).kind, SiteStep::Kind::refuse);
+  model::SiteReport other;
+  other.confirmed = other.leader = other.serving = true;
+  other.wal = {{1, "a", Lsn{5}}, {2, "b", Lsn{20}}};
+  own.demoted_at = Lsn{10};
+  EXPECT_EQ(next_demotion_step(own, other, false).kind, SiteStep::Kind::wait);
   own.state.promoting = true;
   EXPECT_EQ(next_promotion_step(own, std::nullopt, false).kind, SiteStep::Kind::wait);
   own.state = {};
