@@ -27,6 +27,7 @@ class Clusters:
             self.start(name)
         for name in others:
             self.site.wait_replica(name, leader)
+            wait_until(f"{name} reports its position", 60, lambda: "xlog" in self.site.status(name), every=0.01)
 
     def source(self, *names, **more):
         return {"host": ",".join("127.0.0.1" for _ in names), "port": ",".join(str(self.site.ports[name]) for name in names), **more}
