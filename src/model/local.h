@@ -68,6 +68,9 @@ struct ReplicationRow {
 // PgConfig::upstream_member of a standby leader. A remote standby stands in for an absent primary, and has no slot for us.
 inline constexpr const char* kRemotePrimary = "the remote primary";
 inline constexpr const char* kRemoteStandby = "a remote standby";
+inline bool is_remote_source(const std::string& name) {
+  return name == kRemotePrimary || name == kRemoteStandby;
+}
 // A warning of the leader, which the command that requested the promotion repeats.
 inline constexpr const char* kPromotedWithoutArchive =
     "the cluster was promoted without reaching the end of its archive, so commits may be missing; see the agent's log";

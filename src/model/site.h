@@ -61,7 +61,7 @@ struct SiteReport {
   bool serving = false;    // this member accepts clients in the role of that term
   bool streaming = false;
   bool successor = false;  // another member has data and can lead; not sent to the other site
-  bool writable = false;   // this member's server may be a primary; not sent to the other site
+  bool writable = false;   // this member's server may be a primary; if so, the other site is not sent `stopped`
   bool paused = false;     // not sent to the other site
   Lsn demoted_at;          // see TermRecord
   WalPath wal;

@@ -121,7 +121,10 @@ std::string format_site_report(const model::SiteReport& report) {
         JsonValue().set("timeline", int64_t{span.timeline}).set("mark", span.mark).set("end", format_lsn(span.end)));
   out.set("standby", report.state.standby).set("address", site_address_json(report.address));
   out.set("member", report.member).set("leader", report.leader).set("confirmed", report.confirmed);
-  out.set("stopped", report.stopped).set("serving", report.serving).set("streaming", report.streaming);
+  // A server that was promoted outside pgdba accepts writes in a standby term (X1).
+  out.set("stopped", report.stopped && !report.writable)
+      .set("serving", report.serving)
+      .set("streaming", report.streaming);
   return format_json_value(out.set("demoted_at", site_lsn_json(report.demoted_at)).set("wal", wal), JsonStyle::compact);
 }
 

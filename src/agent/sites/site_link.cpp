@@ -133,7 +133,8 @@ model::SiteReport SiteLink::own_report() const {
   const model::LocalPg& pg = local_.reading();
   if (!pg.answers) return out;
   out.serving = pg.loaded && !pg.loaded->gate_closed && pg.answers->in_recovery == out.stopped;
-  out.streaming = !pg.answers->streaming_from.empty();
+  const std::string& source = pg.answers->streaming_from;
+  out.streaming = out.leader ? model::is_remote_source(source) : !source.empty();
   if (history_of_ != std::pair(pg.incarnation, pg.answers->timeline)) return out;
   std::map<uint32_t, Lsn> ends = history_;
   ends[pg.answers->timeline] = pg.answers->flush_lsn;

@@ -70,10 +70,10 @@ void SiteLink::describe(wire::PgdbaStatus& out) const {
     out.warnings.emplace_back("this site accepts writes until its demotion has finished");
   }
   if (!node_.believes_leader()) return;
-  if (!changing && reachable() && !config_->state.primary() && !contact_->report.state.primary()) {
+  if (!changing && !own.writable && reachable() && !config_->state.primary() && !contact_->report.state.primary()) {
     out.warnings.emplace_back(contact_->report.stopped
                                   ? "neither site accepts writes; on one of them, run: pgdba cluster promote"
-                                  : "the other site may accept writes until its demotion has finished");
+                                  : "the other site may accept writes; its status shows the reason");
   } else if (loop_.now() >= healthy_at_ + kSiteWarningDelay) {
     if (!reachable()) out.warnings.push_back("could not reach the other site: " + error_);
     if (reachable() && config_->state.primary())

@@ -2,6 +2,7 @@
 
 #include "ha/election/failover_request.h"
 #include "ha/replica/topology.h"
+#include "ha/standby_cluster/remote_primary.h"
 #include "ha/waits.h"
 
 namespace pgdba::ha {
@@ -32,6 +33,8 @@ static bool takes_part_in_switchover(const Step& step, BootTime term_seen_at) {
     if (recent && !on_timeline && (term.leader == step.self.name || term.from == step.self.name || step.is_standby()))
       return true;
   }
+  const bool standby_leader = step.in_standby_term() && step.leader_name() == step.self.name;
+  if (standby_leader && step.is_standby() && step.pg().on_disk.upstream == PgConfig::Upstream::member) return true;
   if (!keys.failover || keys.failover->value.scheduled_at) return false;
   const std::string& candidate = keys.failover->value.candidate;
   if (step.in_standby_term() && !candidate.empty() && (term.leader == step.self.name || candidate == step.self.name))
@@ -41,10 +44,17 @@ static bool takes_part_in_switchover(const Step& step, BootTime term_seen_at) {
          !relay_chain(keys, step.self.name, step.self.tags).relays.empty();
 }
 
+// A new standby leader still streams from its predecessor, which would otherwise follow it in a circle.
+static bool follows_remote_source(const Step& step) {
+  if (remote_urls(step).empty()) return step.pg().loaded->upstream != PgConfig::Upstream::member;
+  return model::is_remote_source(step.answers().streaming_from);
+}
+
 static bool has_settled(const Step& step, const PauseInput& in) {
   if (!step.running() || !step.admits_clients() || !step.local_ready()) return false;
   if (!step.keys().leader && step.is_standby() && !in.frozen) return true;
-  const bool leads = in.owns_lock && (step.is_primary() || step.in_standby_term());
+  if (in.owns_lock && step.in_standby_term()) return follows_remote_source(step);
+  const bool leads = in.owns_lock && step.is_primary();
   const bool follows = step.keys().leader && step.leader_name() != step.self.name &&
                        step.streams_from(in.relay.empty() ? step.leader_name() : in.relay) &&
                        step.answers().streaming_timeline >= step.keys().term->value.timeline && !in.frozen;

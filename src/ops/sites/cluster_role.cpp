@@ -60,6 +60,7 @@ Outcome<ClusterRoleChange> change_standby_section(ClusterAction& action, const C
     const auto sure =
         progress.confirm(promote ? "Promote this standby cluster?" : "Make this cluster a standby cluster?");
     if (!sure) return tl::unexpected(sure.error());
+    if (action.look_again().pause) return refuse_in_pause(action);
     const auto answer = action.patch_config(patch);
     if (!answer) return tl::unexpected(answer.error());
     if (answer->status >= 300) return give_up(Exit::failed, client::message_of(*answer), action.status_command());
@@ -81,12 +82,15 @@ Outcome<ClusterRoleChange> change_standby_section(ClusterAction& action, const C
 
 }  // namespace
 
+tl::unexpected<Failure> refuse_in_pause(const ClusterAction& action) {
+  return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume" + action.target.flag());
+}
+
 Outcome<ClusterRoleChange> change_cluster_role(Context& context, const ClusterRoleOptions& options) {
   const auto begun = ClusterAction::begin(context, options.target);
   if (!begun) return tl::unexpected(begun.error());
   ClusterAction& action = **begun;
-  if (action.before.pause)
-    return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume" + action.target.flag());
+  if (action.before.pause) return refuse_in_pause(action);
   if (auto allowed = refuse_during_upgrade(action); !allowed) return tl::unexpected(allowed.error());
   if (!wire::site_status_of(action.before).is_null()) {
     if (standby_section(options).is_null()) return change_site_role(action, options);

@@ -66,8 +66,7 @@ Outcome<wire::JsonValue> SiteRoleChanger::request() {
   waiting.set("result", "wait");
   status_ = action_.look_again();
   // Agents of earlier versions do not check for a pause. A refusal means that nothing was changed.
-  if (status_.pause && !may_be_stored_)
-    return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume" + action_.target.flag());
+  if (status_.pause && !may_be_stored_) return refuse_in_pause(action_);
   const MemberSight* leader = status_.leader_sight();
   if (leader == nullptr || !leader->status) return waiting.set("reason", "this site has no reachable leader");
   result_.leader = leader->name;

@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from harness.journal import CheckedThread, Journal
+from harness.prompt import at_prompt
 from harness.waiting import stays, wait_until
 
 
@@ -278,6 +279,17 @@ def test_commands_succeed_during_other_configuration_changes(cluster):
         cluster.run("cluster", "resume", "--name", cluster.name, "--yes")
     wait_until("the setting is removed", 30, lambda: node.rest("/config", "PATCH", {"max_timelines_history": None})[0] == 200)
     cluster.wait_healthy(90)
+
+
+def test_a_pause_during_the_prompt_refuses_a_demotion(cluster):
+    with at_prompt(cluster, "cluster", "demote", "--restore-command", "/bin/false", "--timeout", "1") as (command, confirm):
+        cluster.run("cluster", "pause", "--name", cluster.name, "--yes")
+        try:
+            confirm()
+            assert "the cluster is paused" in command.communicate(timeout=60)[1] and command.returncode == 3
+            assert "standby_cluster" not in cluster.primary().rest("/config")[1]
+        finally:
+            cluster.run("cluster", "resume", "--name", cluster.name, "--yes")
 
 
 def test_stop_in_pause_shuts_postgres_down_cleanly(cluster):

@@ -56,6 +56,18 @@ def test_a_switchover_to_a_member_that_has_just_been_cloned(clusters, mode):
     clusters.replicates("a2", "a1")
 
 
+def test_a_standby_cluster_replicates_after_a_switchover_in_a_pause(clusters):
+    """The old and the new standby leader streamed from each other."""
+    clusters.create("a1")
+    clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", "b1", "b2")
+    clusters.configure("b1", pause=True)
+    wait_until("both members are paused", 30, lambda: all(clusters.site.status(name).get("pause") for name in ("b1", "b2")))
+    clusters.send("b1", "POST", "switchover", {"leader": "b1", "candidate": "b2"})
+    clusters.site.wait_replica("b1", "b2")
+    clusters.replicates("a1", "b1", "b2")
+
+
 def test_a_standby_cluster_that_is_ahead_of_a_new_primary_is_rewound(clusters):
     clusters.create("a1", "a2", maximum_lag_on_failover=2 ** 30)
     clusters.create("b1", "b2", standby_cluster=clusters.source("a1", "a2"))

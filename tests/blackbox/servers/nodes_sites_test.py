@@ -21,6 +21,7 @@ from harness.waiting import stays, wait_until
 pytestmark = [pytest.mark.timeout(3600), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
 
 REFUSED = 3
+TIMED_OUT = 4
 TTL = 10
 SLOTS = "select count(*) from pg_replication_slots where slot_name = '_pgdba_site'"
 STATE = "/var/lib/pgdba/prod"
@@ -127,17 +128,19 @@ def test_a_primary_whose_demotion_is_paused_stops_at_a_later_promotion(unlinked)
 def test_a_standby_leader_that_was_promoted_in_a_pause_is_stopped(unlinked):
     unlinked.create_second()
     first, second = unlinked.first, unlinked.second
+    first.cluster("demote")
     second.cluster("pause")
     direct(second.db1, "select pg_promote()")
     direct(second.db1, "insert into t values (1)")
     second.wait("a problem", lambda status: not status["healthy"] and "promoted outside pgdba" in str(status["problems"]))
+    assert "has not stopped" in first.cluster("promote", "--timeout", 1, code=TIMED_OUT).err
+    assert "neither site" not in str(first.status()) + str(second.status())
     assert "can discard its writes" in second.db1.pgdba("cluster", "resume", code=REFUSED).err
     second.cluster("resume")
     second.wait_for("select pg_is_in_recovery(), count(*) from t", "t|1")
-    second.wait("the next step", lambda status: "cluster reinit db1 --force" in str(status["warnings"]))
-    second.cluster("reinit", "db1", "--force")
-    first.db1.psql("insert into t values (2)")
-    second.wait_for(rows(1, 2), "2")
+    second.cluster("promote")
+    second.db1.psql("insert into t values (2)")
+    first.wait_for(rows(1, 2), "1,2")
 
 
 def test_two_commands_create_a_site_that_can_take_over(unlinked, tmp_path):
