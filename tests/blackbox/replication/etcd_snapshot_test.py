@@ -1,5 +1,6 @@
 """etcd is restored from a snapshot that predates a promotion, while no agent is running (D5, D6)."""
 import contextlib
+import json
 import os
 import pathlib
 import shutil
@@ -103,6 +104,10 @@ def outdate_etcd(clusters, mode):
 def test_the_former_leader_does_not_resume_beside_newer_data(clusters, mode):
     outdate_etcd(clusters, mode)
     start_and_expect_mismatch(clusters, "a2")
+
+    def published_timelines():
+        return {member["name"]: member.get("timeline") for member in json.loads(http(clusters.url("a2", "cluster"))[1])["members"]}
+    wait_until("etcd shows the timeline of a2", 30, lambda: published_timelines()["a2"] == 2)
     start_and_expect_mismatch(clusters, "a1")
     choose_between_histories(clusters, "a2", "a1")
     assert clusters.content("a1") == ["1", "2", "3"]
