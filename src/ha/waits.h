@@ -54,6 +54,7 @@ inline constexpr Duration kHoldAfterStop = 2s;           // poolers hold for so 
 inline constexpr Duration kArchiveCommand = 1s;          // then a former primary that writes wait for stops archiving
 inline constexpr Duration kScheduleOverdue = 15s;        // and the lease time; then a scheduled switchover is dropped
 inline constexpr Duration kSwitchoverBeforePause = 60s;  // it is carried out to its end for so long
+inline constexpr Duration kRemoteSearchInPause = 10s;    // by a new standby leader
 
 // ---- an agent that is told to end -----------------------------------------------------------------------------------
 inline constexpr Duration kCheckpointBeforeLeaving = 4s;

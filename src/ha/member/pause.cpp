@@ -33,8 +33,6 @@ static bool takes_part_in_switchover(const Step& step, BootTime term_seen_at) {
     if (recent && !on_timeline && (term.leader == step.self.name || term.from == step.self.name || step.is_standby()))
       return true;
   }
-  const bool standby_leader = step.in_standby_term() && step.leader_name() == step.self.name;
-  if (standby_leader && step.is_standby() && step.pg().on_disk.upstream == PgConfig::Upstream::member) return true;
   if (!keys.failover || keys.failover->value.scheduled_at) return false;
   const std::string& candidate = keys.failover->value.candidate;
   if (step.in_standby_term() && !candidate.empty() && (term.leader == step.self.name || candidate == step.self.name))
@@ -44,17 +42,26 @@ static bool takes_part_in_switchover(const Step& step, BootTime term_seen_at) {
          !relay_chain(keys, step.self.name, step.self.tags).relays.empty();
 }
 
-// A new standby leader still streams from its predecessor, which would otherwise follow it in a circle.
-static bool follows_remote_source(const Step& step) {
-  if (remote_urls(step).empty()) return step.pg().loaded->upstream != PgConfig::Upstream::member;
-  return model::is_remote_source(step.answers().streaming_from);
+// A new standby leader begins no timeline, so the upstream server shows whether a member has taken part in the
+// switchover. Members that kept theirs could stream from each other in a circle.
+static bool has_former_upstream(const Step& step, BootTime term_seen_at) {
+  const model::ClusterView& keys = step.keys();
+  const bool began_in_pause = keys.config && keys.config->mod < keys.term->mod;
+  if (!began_in_pause || !step.in_standby_term() || !keys.leader || !step.is_standby()) return false;
+  const PgConfig& config = step.pg().on_disk;
+  const bool follows_member = config.upstream == PgConfig::Upstream::member;
+  if (step.leader_name() != step.self.name) {
+    return follows_member && config.upstream_member != step.leader_name() &&
+           relay_chain(keys, step.self.name, step.self.tags).relays.empty();
+  }
+  const bool searches = !remote_urls(step).empty() && config.upstream_conn_url.empty();
+  return follows_member || (searches && step.now < term_seen_at + waits::kRemoteSearchInPause);
 }
 
 static bool has_settled(const Step& step, const PauseInput& in) {
   if (!step.running() || !step.admits_clients() || !step.local_ready()) return false;
   if (!step.keys().leader && step.is_standby() && !in.frozen) return true;
-  if (in.owns_lock && step.in_standby_term()) return follows_remote_source(step);
-  const bool leads = in.owns_lock && step.is_primary();
+  const bool leads = in.owns_lock && (step.is_primary() || step.in_standby_term());
   const bool follows = step.keys().leader && step.leader_name() != step.self.name &&
                        step.streams_from(in.relay.empty() ? step.leader_name() : in.relay) &&
                        step.answers().streaming_timeline >= step.keys().term->value.timeline && !in.frozen;
@@ -64,7 +71,7 @@ static bool has_settled(const Step& step, const PauseInput& in) {
 bool suspends_pause(const Step& step, const PauseInput& in) {
   if (step.config().pause && step.termless() && requested_candidate(step) == step.self.name) return true;
   if (!step.config().pause || !step.keys().term) return false;
-  if (takes_part_in_switchover(step, in.term_seen_at)) return true;
+  if (takes_part_in_switchover(step, in.term_seen_at) || has_former_upstream(step, in.term_seen_at)) return true;
   if (step.keys().leader &&
       (in.restart_requested || (in.reinitialization_requested && step.leader_name() != step.self.name)))
     return true;

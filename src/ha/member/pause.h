@@ -1,9 +1,9 @@
 // The exceptions to a pause. A switchover, restart or reinitialization is the operator's request, and stopping halfway
 // would be an outage. The members that take part in one therefore act as if there were no pause.
 //
-// Invariant: the exception ends when this member serves as the primary or streams from the new leader or, as a
-// standby leader, from the remote cluster. It is derived from the keys and the local server, so that an agent that is
-// restarted meanwhile continues.
+// Invariant: the exception ends when this member serves as the primary or streams from the new leader. For a standby
+// leader, it ends even if the remote cluster does not respond. It is derived from the keys and the local server, so
+// that an agent that is restarted meanwhile continues.
 #pragma once
 
 #include <string>

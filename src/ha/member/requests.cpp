@@ -44,6 +44,8 @@ void Requests::receive_reinitialization(Step& step, const Request& request) {
   const bool leads = step.leader_name() == step.self.name;
   if (leads && !(request.force && step.in_standby_term()))
     return refuse("I am the leader, can not reinitialize", "the leader holds the data");
+  if (leads && step.config().pause)
+    return refuse("the standby leader cannot be reinitialized in a pause; run: pgdba cluster resume", "paused");
   if (!step.keys().leader) return refuse("Cluster has no leader, can not reinitialize", "no leader to clone from");
   if (reinitialization_ && !request.force)
     return refuse("reinitialize already in progress", "another request is in progress");

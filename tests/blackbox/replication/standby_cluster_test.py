@@ -59,13 +59,22 @@ def test_a_switchover_to_a_member_that_has_just_been_cloned(clusters, mode):
 def test_a_standby_cluster_replicates_after_a_switchover_in_a_pause(clusters):
     """The old and the new standby leader streamed from each other."""
     clusters.create("a1")
-    clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))
-    clusters.replicates("a1", "b1", "b2")
+    members = ("b1", "b2", "b3")
+    clusters.create(*members, standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", *members)
     clusters.configure("b1", pause=True)
-    wait_until("both members are paused", 30, lambda: all(clusters.site.status(name).get("pause") for name in ("b1", "b2")))
+    wait_until("all members are paused", 30, lambda: all(clusters.site.status(name).get("pause") for name in members))
     clusters.send("b1", "POST", "switchover", {"leader": "b1", "candidate": "b2"})
-    clusters.site.wait_replica("b1", "b2")
-    clusters.replicates("a1", "b1", "b2")
+    for name in ("b1", "b3"):
+        clusters.site.wait_replica(name, "b2")
+    clusters.replicates("a1", *members)
+
+    with pytest.raises(AssertionError, match="cannot be reinitialized in a pause"):
+        clusters.send("b2", "POST", "reinitialize", {"force": True})
+
+    clusters.kill("a1")
+    clusters.send("b2", "POST", "restart", {})
+    wait_until("the pause applies again", 30, lambda: clusters.site.status("b2")["pgdba"]["situation"].startswith("PAUSE"))
 
 
 def test_a_standby_cluster_that_is_ahead_of_a_new_primary_is_rewound(clusters):
