@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <map>
 #include <string>
 
 #include "base/human.h"
@@ -73,6 +74,25 @@ bool has_sync_candidate(const Sight& status) {
     const MemberSight* relay = status.find(model::replicates_from(member.tags));
     return relay == nullptr || relay->name == status.leader || relay->name == member.name || !relay->replicates();
   });
+}
+
+std::vector<std::string> members_in_a_circle(const Sight& status) {
+  std::map<std::string, std::string> source;
+  for (const MemberSight& member : status.members) {
+    if (!member.status) continue;
+    for (const WalSender& sender : member.status->replication) {
+      if (sender.application_name != member.name) source[sender.application_name] = member.name;
+    }
+  }
+  if (status.leader) source.erase(*status.leader);  // a member of another cluster can have the same name
+  std::vector<std::string> out;
+  for (const MemberSight& member : status.members) {
+    auto link = source.find(member.name);
+    for (size_t hops = 0; link != source.end() && link->second != member.name && hops < source.size(); ++hops)
+      link = source.find(link->second);
+    if (link != source.end() && link->second == member.name) out.push_back(member.name);
+  }
+  return out;
 }
 
 std::vector<FlowProblem> find_flow_problems(const Sight& status) {

@@ -15,4 +15,7 @@ bool has_sync_candidate(const Sight& status);
 
 std::vector<FlowProblem> find_flow_problems(const Sight& status);
 
+// The members that stream from each other in a circle. The agents end that themselves unless the cluster is paused.
+std::vector<std::string> members_in_a_circle(const Sight& status);
+
 }  // namespace pgdba::wire

@@ -399,6 +399,10 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
   if (report && report->superseded)
     out.problems.emplace_back("the other site was promoted; to follow it, run: pgdba cluster demote");
   find_problems(out);
+  if (const auto circle = members_in_a_circle(out); out.pause && !circle.empty()) {
+    out.problems.push_back(
+        fmt::format("{} stream from each other and receive no new WAL; run: pgdba cluster resume", join(circle, ", ")));
+  }
   out.flow_problems = find_flow_problems(out);
   for (const FlowProblem& problem : out.flow_problems) out.problems.push_back(problem.text);
   add_reported_problems(out);

@@ -1,9 +1,12 @@
 #include "ha/member/pause.h"
 
+#include <algorithm>
+
 #include "ha/election/failover_request.h"
 #include "ha/replica/topology.h"
 #include "ha/standby_cluster/remote_primary.h"
 #include "ha/waits.h"
+#include "model/tags.h"
 
 namespace pgdba::ha {
 
@@ -51,8 +54,9 @@ static bool has_former_upstream(const Step& step, BootTime term_seen_at) {
   const PgConfig& config = step.pg().on_disk;
   const bool follows_member = config.upstream == PgConfig::Upstream::member;
   if (step.leader_name() != step.self.name) {
-    return follows_member && config.upstream_member != step.leader_name() &&
-           relay_chain(keys, step.self.name, step.self.tags).relays.empty();
+    const std::string& upstream = config.upstream_member;
+    return follows_member && upstream != step.leader_name() && upstream != model::replicates_from(step.self.tags) &&
+           std::ranges::count(relay_chain(keys, step.self.name, step.self.tags).relays, upstream) == 0;
   }
   const bool searches = !remote_urls(step).empty() && config.upstream_conn_url.empty();
   return follows_member || (searches && step.now < term_seen_at + waits::kRemoteSearchInPause);

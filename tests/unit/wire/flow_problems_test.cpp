@@ -115,5 +115,24 @@ TEST_F(FlowProblems, a_removed_server_is_not_a_member) {
   EXPECT_EQ(problems(), "c was removed from the cluster but is running again\n");
 }
 
+TEST(ReplicationCircle, contains_only_the_members_that_feed_themselves) {
+  Sight status;
+  status.leader = "a";
+  const auto add = [&](const char* name, const std::vector<std::string>& standbys) {
+    MemberSight& member = status.members.emplace_back();
+    member.name = name;
+    member.status.emplace();
+    for (const std::string& standby : standbys) member.status->replication.emplace_back().application_name = standby;
+  };
+  add("a", {"b"});
+  add("b", {"c"});
+  add("c", {});
+  EXPECT_TRUE(members_in_a_circle(status).empty());
+  add("d", {"e"});
+  add("e", {"d", "f"});
+  add("f", {});
+  EXPECT_EQ(members_in_a_circle(status), (std::vector<std::string>{"d", "e"}));
+}
+
 }  // namespace
 }  // namespace pgdba::wire
