@@ -17,6 +17,7 @@ namespace pgdba::ops {
 namespace {
 
 constexpr Duration kRoleChangeTimeout = 120s;
+constexpr Duration kPositionReportTime = 3s;
 
 // Only values that differ from `before` are checked. Empty: there is no error.
 std::string standby_section_error(const wire::JsonValue& before, const wire::JsonValue& after) {
@@ -44,6 +45,22 @@ std::string own_member_error(const Sight& status, const model::StandbyCluster& s
   return {};
 }
 
+// `before`: what the members reported at the start of the command.
+std::vector<std::string> members_beyond_leader(const Sight& before, const Sight& now) {
+  const MemberSight* leader = now.leader_sight();
+  if (!now.standby_cluster() || !leader->status) return {};
+  const std::optional<Lsn> end = leader->status->wal_position();
+  std::vector<std::string> names;
+  for (const MemberSight& member : before.members) {
+    if (!member.status || member.name == leader->name) continue;
+    const auto& own = member.status->pgdba;
+    const bool diverged = own && std::ranges::count(own->problems, model::kStandbyLeaderLacksWal) > 0;
+    const bool ahead = end && member.timeline == leader->timeline && member.status->wal_position() > end;
+    if (diverged || ahead) names.push_back(member.name);
+  }
+  return names;
+}
+
 }  // namespace
 
 Outcome<void> require_primary(const ClusterAction& action, std::string_view what) {
@@ -61,6 +78,23 @@ void warn_of_dropped_slots(const ClusterAction& action, const std::string& confi
         fmt::format("the demotion drops logical slot {}: its consumer misses all changes that it has not read yet, and "
                     "those until the slot is created again",
                     name));
+  }
+}
+
+void warn_of_discarded_wal(ClusterAction& action) {
+  std::vector<std::string> names = members_beyond_leader(action.before, action.before);
+  // The leader's report can be older than that of a member.
+  const auto has_caught_up = [&](const Sight& now) {
+    if (now.leader_answers) names = members_beyond_leader(action.before, now);
+    return names.empty();
+  };
+  if (names.empty() || action.wait_until(has_caught_up, action.context.loop.after(kPositionReportTime))) return;
+  for (const std::string& name : names) {
+    const bool diverged = action.before.find(name)->timeline != action.before.leader_sight()->timeline;
+    action.progress().warn(
+        fmt::format("{0} has WAL that the standby leader lacks, and the promotion can discard it; to continue from the "
+                    "data of {0} instead, first run: pgdba cluster failover{1} --candidate {0}{2}",
+                    name, action.target.flag(), diverged ? " --allow-data-loss" : ""));
   }
 }
 
@@ -89,7 +123,11 @@ Outcome<RoleChange> check_role_change(ClusterAction& action, const std::string& 
                                    "primary does not have can be discarded"
                                  : "this promotes the cluster: it stops replicating and accepts writes; stop or demote "
                                    "the remote primary first");
-  if (standby) warn_of_dropped_slots(action, before);
+  if (standby) {
+    warn_of_dropped_slots(action, before);
+  } else {
+    warn_of_discarded_wal(action);
+  }
   if (!wanted->config.pause) return standby ? RoleChange::demotion : RoleChange::promotion;
   action.progress().warn("the cluster is paused; to complete the change, run: pgdba cluster resume" +
                          action.target.flag());

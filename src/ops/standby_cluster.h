@@ -14,6 +14,9 @@ Outcome<void> require_primary(const ClusterAction& action, std::string_view what
 // Before a demotion. `config`: the current dynamic configuration.
 void warn_of_dropped_slots(const ClusterAction& action, const std::string& config);
 
+// Before a promotion, which continues from the standby leader's WAL even if another member has more.
+void warn_of_discarded_wal(ClusterAction& action);
+
 enum class RoleChange { none, demotion, promotion };
 
 // Compares two dynamic configurations, validates the new `standby_cluster`, and warns of a demotion or promotion.

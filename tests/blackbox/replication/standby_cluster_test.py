@@ -77,6 +77,24 @@ def test_a_standby_cluster_replicates_after_a_switchover_in_a_pause(clusters):
     wait_until("the pause applies again", 30, lambda: clusters.site.status("b2")["pgdba"]["situation"].startswith("PAUSE"))
 
 
+def test_a_pause_applies_to_a_member_whose_relay_has_left_after_a_switchover(clusters):
+    clusters.create("a1")
+    clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))
+    clusters.site.agent("b3", scope="b", top={"tags": {"replicatefrom": "b1"}})
+    members = ("b1", "b2", "b3")
+    clusters.replicates("a1", *members)
+    clusters.configure("b1", pause=True)
+    wait_until("all members are paused", 30, lambda: all(clusters.site.status(name).get("pause") for name in members))
+    clusters.send("b1", "POST", "switchover", {"leader": "b1", "candidate": "b2"})
+    clusters.site.wait_replica("b1", "b2")
+    clusters.replicates("a1", *members)
+
+    clusters.site.agents["b1"].kill()
+    wait_until("the key of b1 expires", 60, lambda: len(json.loads(http(clusters.url("b3", "cluster"))[1])["members"]) == 2)
+    stays("b3 is paused", 2, lambda: clusters.site.status("b3")["pgdba"]["situation"].startswith("PAUSE"))
+    assert clusters.site.sql("b3", "select sender_port from pg_stat_wal_receiver")[0] == str(clusters.site.ports["b1"])
+
+
 def test_a_standby_cluster_that_is_ahead_of_a_new_primary_is_rewound(clusters):
     clusters.create("a1", "a2", maximum_lag_on_failover=2 ** 30)
     clusters.create("b1", "b2", standby_cluster=clusters.source("a1", "a2"))
