@@ -77,8 +77,6 @@ inline constexpr const char* kPromotedWithoutArchive =
 // A problem of a paused member, for which `cluster resume` asks for confirmation.
 inline constexpr const char* kPromotedInStandbyCluster =
     "PostgreSQL was promoted outside pgdba and accepts writes in a standby cluster; pgdba cluster resume stops it";
-// A problem of a member whose timeline has diverged, of which a command warns before a promotion.
-inline constexpr const char* kStandbyLeaderLacksWal = "the standby leader lacks WAL that this member has";
 
 // What this node's PostgreSQL is meant to be configured as, beside the parameters that come from the dynamic
 // configuration. ApplyConfig writes all of it; `loaded` in LocalPg tells what the running server has taken.

@@ -45,20 +45,21 @@ std::string own_member_error(const Sight& status, const model::StandbyCluster& s
   return {};
 }
 
-// `before`: what the members reported at the start of the command.
-std::vector<std::string> members_beyond_leader(const Sight& before, const Sight& now) {
-  const MemberSight* leader = now.leader_sight();
-  if (!now.standby_cluster() || !leader->status) return {};
-  const std::optional<Lsn> end = leader->status->wal_position();
-  std::vector<std::string> names;
-  for (const MemberSight& member : before.members) {
-    if (!member.status || member.name == leader->name) continue;
-    const auto& own = member.status->pgdba;
-    const bool diverged = own && std::ranges::count(own->problems, model::kStandbyLeaderLacksWal) > 0;
-    const bool ahead = end && member.timeline == leader->timeline && member.status->wal_position() > end;
-    if (diverged || ahead) names.push_back(member.name);
-  }
-  return names;
+enum class MemberWal { contained, ahead, unknown };
+
+// The member's position is the one in `before`, so that the leader can reach it while WAL still arrives.
+MemberWal compare_with_leader(const std::string& name, const Sight& before, const Sight& now) {
+  const auto position = [](const MemberSight* member) {
+    if (member == nullptr) return std::optional<Lsn>();
+    if (member->status) return member->status->wal_position();
+    return member->endpoint.empty() ? std::max(member->received, member->lsn) : std::nullopt;
+  };
+  const MemberSight *member = now.find(name), *leader = now.leader_sight();
+  if (member != nullptr && (member == leader || member->state == model::to_string(model::PgState::creating_replica)))
+    return MemberWal::contained;
+  if (!position(member) || !position(leader) || member->timeline != leader->timeline) return MemberWal::unknown;
+  if (position(before.find(name)).value_or(*position(member)) > position(leader)) return MemberWal::ahead;
+  return member->replicates() ? MemberWal::contained : MemberWal::unknown;
 }
 
 }  // namespace
@@ -82,19 +83,31 @@ void warn_of_dropped_slots(const ClusterAction& action, const std::string& confi
 }
 
 void warn_of_discarded_wal(ClusterAction& action) {
-  std::vector<std::string> names = members_beyond_leader(action.before, action.before);
+  const Sight& before = action.before;
+  if (!before.leader) return;  // the most advanced member is elected first
+  Sight latest = before;
   // The leader's report can be older than that of a member.
-  const auto has_caught_up = [&](const Sight& now) {
-    if (now.leader_answers) names = members_beyond_leader(action.before, now);
-    return names.empty();
+  const auto has_settled = [&](const Sight& now) {
+    if (now.leader == before.leader) latest = now;
+    return std::ranges::all_of(before.members, [&](const MemberSight& member) {
+      return !member.status || compare_with_leader(member.name, before, latest) == MemberWal::contained;
+    });
   };
-  if (names.empty() || action.wait_until(has_caught_up, action.context.loop.after(kPositionReportTime))) return;
-  for (const std::string& name : names) {
-    const bool diverged = action.before.find(name)->timeline != action.before.leader_sight()->timeline;
+  if (!has_settled(before)) (void)action.wait_until(has_settled, action.context.loop.after(kPositionReportTime));
+  for (const MemberSight& member : before.members) {
+    const MemberWal wal = compare_with_leader(member.name, before, latest);
+    if (wal == MemberWal::contained) continue;
+    const std::string failover =
+        fmt::format("{}run: pgdba cluster failover{} --candidate {}",
+                    member.tags.may_lead() ? "" : "remove the tag that prevents its election, reload it, and ",
+                    action.target.flag(), member.name);
     action.progress().warn(
-        fmt::format("{0} has WAL that the standby leader lacks, and the promotion can discard it; to continue from the "
-                    "data of {0} instead, first run: pgdba cluster failover{1} --candidate {0}{2}",
-                    name, action.target.flag(), diverged ? " --allow-data-loss" : ""));
+        wal == MemberWal::ahead
+            ? fmt::format("{} has WAL that the standby leader lacks, and the promotion can discard it; to keep it, {}",
+                          member.name, failover)
+            : fmt::format("{0} may have WAL that the standby leader lacks, which the promotion discards; compare their "
+                          "data, and only if {0} has the data to keep, {1} --allow-data-loss",
+                          member.name, failover));
   }
 }
 

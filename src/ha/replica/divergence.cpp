@@ -102,10 +102,7 @@ Divergence::Finding Divergence::find_in_standby_cluster(Step& step, UpstreamHist
     return {Remedy::unknown, why};
   remote_.query(step);
   const UpstreamHistory* source = remote_.source(step);
-  // A timeline without a record was never the standby leader's.
-  const bool was_replicated = term_of(step, remote_.local_end().timeline).has_value();
   if (source == nullptr || source->in_recovery || source->asked_at <= remote_.local_end_since()) {
-    if (was_replicated) step.report_problem(model::kStandbyLeaderLacksWal);
     return {Remedy::unknown, why + fmt::format(": {}; to clone the leader instead, run: pgdba cluster reinit {}",
                                                remote_.why_no_source(step), step.self.name)};
   }
@@ -116,8 +113,6 @@ Divergence::Finding Divergence::find_in_standby_cluster(Step& step, UpstreamHist
     if (to_remote == WalRelation::diverged) return {Remedy::rewind, why};
     if (to_remote == WalRelation::collision) return {Remedy::clone, why};
   }
-  if (was_replicated && (to_remote == WalRelation::ancestor || may_be_deposed(step, *source)))
-    step.report_problem(model::kStandbyLeaderLacksWal);
   return {Remedy::unknown,
           why + ": waiting until it follows the newest remote primary; to clone it now, run: pgdba cluster reinit " +
               step.self.name};

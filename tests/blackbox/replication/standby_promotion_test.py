@@ -11,7 +11,8 @@ from harness.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(300)
 
-WARNING = "b1 has WAL that the standby leader lacks"
+AHEAD = "b1 has WAL that the standby leader lacks"
+UNKNOWN = "b1 may have WAL that the standby leader lacks"
 
 
 def command(clusters, line, code=0):
@@ -22,35 +23,49 @@ def command(clusters, line, code=0):
 
 
 def let_b2_lead_without_the_last_row(clusters, cause):
-    clusters.create("a1")
-    clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))
+    remote = ("a1", "a2") if cause == "timeline" else ("a1",)
+    clusters.create(*remote)
+    clusters.create("b1", "b2", standby_cluster=clusters.source(*remote))
     clusters.replicates("a1", "b1", "b2")
-    assert "has WAL that" not in command(clusters, "promote --dry-run")
-    if cause == "stopped":
-        clusters.site.agents["b2"].stop()
-    else:
+    assert "WAL that the standby leader lacks" not in command(clusters, "promote --dry-run")
+    if cause == "promoted":
         clusters.site.run(f"{BIN}/pg_ctl", "promote", "--no-wait", "-D", clusters.site.data("b2"))
         wait_until("b2 has its own timeline", 60, lambda: os.path.exists(f"{clusters.site.data('b2')}/pg_wal/00000002.history"))
-    clusters.replicates("a1", "b1")
-    clusters.kill("a1")
+    else:
+        clusters.site.agents["b2"].stop()
+    if cause == "timeline":
+        clusters.send("a1", "POST", "switchover", {"leader": "a1", "candidate": "a2"})
+        clusters.wait_role("primary", "a2")
+    clusters.replicates(remote[-1], "b1")
+    for name in remote:
+        clusters.kill(name)
     clusters.site.agents["b1"].stop()
-    if cause == "stopped":
+    if cause != "promoted":
         clusters.start("b2")
     clusters.wait_role("standby-leader", "b2")
     clusters.start("b1")
-    wait_until("b1 has read its WAL", 60, lambda: clusters.content("b1") == ["1", "2"])
+    wait_until("b1 has read its WAL", 60, lambda: clusters.content("b1") == ["1", "2"] and "xlog" in clusters.site.status("b1"))
     assert clusters.content("b2") == ["1"]
 
 
-@pytest.mark.parametrize("cause", ["stopped", "promoted"])
-def test_the_promotion_names_a_member_with_more_wal_and_the_command_that_keeps_it(clusters, cause):
+@pytest.mark.parametrize("cause, warning, code", [("stopped", AHEAD, 0), ("timeline", UNKNOWN, 0), ("promoted", UNKNOWN, 6)],
+                         ids=["ahead", "later-timeline", "diverged"])
+def test_the_promotion_names_a_member_with_more_wal_and_the_command_that_keeps_it(clusters, cause, warning, code):
     let_b2_lead_without_the_last_row(clusters, cause)
-    wait_until("promote warns", 30, lambda: WARNING in command(clusters, "promote --dry-run"))
-    output = command(clusters, "config set standby_cluster=null --dry-run")
-    advice = re.search(f"{WARNING}.* cluster failover .*(--candidate b1.*)", output)
+    output = command(clusters, "promote --dry-run")
+    advice = re.search(f"{warning}.* cluster failover .*(--candidate b1.*)", output)
     assert advice, output
 
-    assert "b1 is the leader" in command(clusters, f"failover {advice[1]} --yes --timeout 10", code=6 if cause == "promoted" else 0)
+    assert "b1 is the leader" in command(clusters, f"failover {advice[1]} --yes --timeout {10 if code else 60}", code)
     command(clusters, "promote --yes")
     clusters.replicates("b1", "b2")
     assert clusters.content("b2") == ["1", "2", "3"]
+
+
+def test_the_warning_appears_in_a_pause_and_without_the_position_of_the_leader(clusters):
+    let_b2_lead_without_the_last_row(clusters, "stopped")
+    command(clusters, "pause")
+    assert AHEAD in command(clusters, "config set standby_cluster=null --dry-run")
+    clusters.site.run(f"{BIN}/pg_ctl", "stop", "-m", "immediate", "-D", clusters.site.data("b2"))
+    wait_until("b2 reports no position", 30, lambda: "xlog" not in clusters.site.status("b2"))
+    assert UNKNOWN in command(clusters, "config set standby_cluster=null --dry-run")
