@@ -62,6 +62,18 @@ MemberWal compare_with_leader(const std::string& name, const Sight& before, cons
   return member->replicates() ? MemberWal::contained : MemberWal::unknown;
 }
 
+// Even a member that is ahead can be on an abandoned timeline with the same number as the leader's.
+std::string discarded_wal_warning(const ClusterAction& action, const MemberSight& member, MemberWal wal) {
+  std::string preparation;
+  if (!member.tags.may_lead()) preparation += "remove the tag that prevents its election, reload it, and ";
+  if (member.endpoint.empty()) preparation += "make its agent reachable (see --patroni-url), and ";
+  return fmt::format(
+      "{0} {1} WAL that the standby leader lacks, which the promotion can discard; compare their data without an apply "
+      "delay, and only if {0} has the data to keep, {2}run: pgdba cluster failover{3} --candidate {0}{4}",
+      member.name, wal == MemberWal::ahead ? "has" : "may have", preparation, action.target.flag(),
+      wal == MemberWal::ahead ? "" : " --allow-data-loss");
+}
+
 }  // namespace
 
 Outcome<void> require_primary(const ClusterAction& action, std::string_view what) {
@@ -84,7 +96,14 @@ void warn_of_dropped_slots(const ClusterAction& action, const std::string& confi
 
 void warn_of_discarded_wal(ClusterAction& action) {
   const Sight& before = action.before;
-  if (!before.leader) return;  // the most advanced member is elected first
+  if (const MemberSight* leader = before.leader_sight(); leader == nullptr || leader->endpoint.empty()) {
+    action.progress().warn(fmt::format(
+        "members may have WAL that the standby leader lacks, which the promotion can discard; to compare them, {}, "
+        "and repeat this command with --dry-run",
+        leader == nullptr ? "wait until there is a leader"
+                          : fmt::format("make the agent of {} reachable (see --patroni-url)", leader->name)));
+    return;
+  }
   Sight latest = before;
   // The leader's report can be older than that of a member.
   const auto has_settled = [&](const Sight& now) {
@@ -96,18 +115,7 @@ void warn_of_discarded_wal(ClusterAction& action) {
   if (!has_settled(before)) (void)action.wait_until(has_settled, action.context.loop.after(kPositionReportTime));
   for (const MemberSight& member : before.members) {
     const MemberWal wal = compare_with_leader(member.name, before, latest);
-    if (wal == MemberWal::contained) continue;
-    const std::string failover =
-        fmt::format("{}run: pgdba cluster failover{} --candidate {}",
-                    member.tags.may_lead() ? "" : "remove the tag that prevents its election, reload it, and ",
-                    action.target.flag(), member.name);
-    action.progress().warn(
-        wal == MemberWal::ahead
-            ? fmt::format("{} has WAL that the standby leader lacks, and the promotion can discard it; to keep it, {}",
-                          member.name, failover)
-            : fmt::format("{0} may have WAL that the standby leader lacks, which the promotion discards; compare their "
-                          "data, and only if {0} has the data to keep, {1} --allow-data-loss",
-                          member.name, failover));
+    if (wal != MemberWal::contained) action.progress().warn(discarded_wal_warning(action, member, wal));
   }
 }
 

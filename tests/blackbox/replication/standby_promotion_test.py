@@ -7,16 +7,18 @@ import pytest
 
 from harness.agents import BIN
 from harness.cluster import PROGRAM
+from harness.servers import http
 from harness.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(300)
 
 AHEAD = "b1 has WAL that the standby leader lacks"
 UNKNOWN = "b1 may have WAL that the standby leader lacks"
+NOT_COMPARED = "members may have WAL that the standby leader lacks"
 
 
-def command(clusters, line, code=0):
-    urls = ",".join(clusters.url(name, "").rstrip("/") for name in ("b1", "b2"))
+def command(clusters, line, code=0, members=("b1", "b2")):
+    urls = ",".join(clusters.url(name, "").rstrip("/") for name in members)
     result = subprocess.run([PROGRAM, "cluster", *line.split(), "--patroni-url", urls], capture_output=True, text=True, timeout=150)
     assert result.returncode == code, result.stdout + result.stderr
     return result.stdout + result.stderr
@@ -53,7 +55,7 @@ def let_b2_lead_without_the_last_row(clusters, cause):
 def test_the_promotion_names_a_member_with_more_wal_and_the_command_that_keeps_it(clusters, cause, warning, code):
     let_b2_lead_without_the_last_row(clusters, cause)
     output = command(clusters, "promote --dry-run")
-    advice = re.search(f"{warning}.* cluster failover .*(--candidate b1.*)", output)
+    advice = re.search(f"{warning}.* compare their data .* cluster failover .*(--candidate b1.*)", output)
     assert advice, output
 
     assert "b1 is the leader" in command(clusters, f"failover {advice[1]} --yes --timeout {10 if code else 60}", code)
@@ -69,3 +71,13 @@ def test_the_warning_appears_in_a_pause_and_without_the_position_of_the_leader(c
     clusters.site.run(f"{BIN}/pg_ctl", "stop", "-m", "immediate", "-D", clusters.site.data("b2"))
     wait_until("b2 reports no position", 30, lambda: "xlog" not in clusters.site.status("b2"))
     assert UNKNOWN in command(clusters, "config set standby_cluster=null --dry-run")
+
+
+def test_the_promotion_warns_without_a_reachable_leader(clusters):
+    let_b2_lead_without_the_last_row(clusters, "stopped")
+    assert re.search(f"{NOT_COMPARED}.* agent of b2 reachable", command(clusters, "promote --dry-run", members=["b1"]))
+    assert re.search("b1 (has|may have) WAL .* its agent reachable", command(clusters, "promote --dry-run", members=["b2"]))
+    command(clusters, "pause")
+    clusters.site.agents["b2"].kill()
+    wait_until("the lock expires", 60, lambda: '"standby_leader"' not in http(clusters.url("b1", "cluster"))[1])
+    assert re.search(f"{NOT_COMPARED}.* until there is a leader", command(clusters, "config set standby_cluster=null --dry-run"))
