@@ -94,14 +94,14 @@ void warn_of_dropped_slots(const ClusterAction& action, const std::string& confi
   }
 }
 
-void warn_of_discarded_wal(ClusterAction& action) {
-  const Sight& before = action.before;
+void warn_of_discarded_wal(ClusterAction& action, const Sight& before) {
   if (const MemberSight* leader = before.leader_sight(); leader == nullptr || leader->endpoint.empty()) {
     action.progress().warn(fmt::format(
         "members may have WAL that the standby leader lacks, which the promotion can discard; to compare them, {}, "
         "and repeat this command with --dry-run",
-        leader == nullptr ? "wait until there is a leader"
-                          : fmt::format("make the agent of {} reachable (see --patroni-url)", leader->name)));
+        leader == nullptr ? fmt::format("{}wait until there is a leader", before.pause ? "resume the cluster, " : "")
+                          : fmt::format("make the agent of {} reachable (see --patroni-url) or wait for its successor",
+                                        leader->name)));
     return;
   }
   Sight latest = before;
@@ -147,7 +147,7 @@ Outcome<RoleChange> check_role_change(ClusterAction& action, const std::string& 
   if (standby) {
     warn_of_dropped_slots(action, before);
   } else {
-    warn_of_discarded_wal(action);
+    warn_of_discarded_wal(action, action.before);
   }
   if (!wanted->config.pause) return standby ? RoleChange::demotion : RoleChange::promotion;
   action.progress().warn("the cluster is paused; to complete the change, run: pgdba cluster resume" +

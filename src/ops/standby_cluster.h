@@ -15,7 +15,7 @@ Outcome<void> require_primary(const ClusterAction& action, std::string_view what
 void warn_of_dropped_slots(const ClusterAction& action, const std::string& config);
 
 // Before a promotion, which continues from the standby leader's WAL even if another member has more.
-void warn_of_discarded_wal(ClusterAction& action);
+void warn_of_discarded_wal(ClusterAction& action, const Sight& before);
 
 enum class RoleChange { none, demotion, promotion };
 

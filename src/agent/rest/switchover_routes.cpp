@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "agent/rest/api.h"
+#include "ha/step/keys.h"
 #include "wire/cluster_json.h"
 #include "wire/keys.h"
 
@@ -59,6 +60,14 @@ bool awaits_promotion(const model::ClusterView& view, const std::string& leader_
   return member->second.value.role != model::Role::primary && member->second.value.role != model::Role::standby_leader;
 }
 
+// A request suspends the pause on the standby leader, which would then be promoted instead of the candidate.
+bool promotion_awaits_resume(const model::ClusterView& view) {
+  if (!view.config || !view.config->value.pause || view.config->value.standby_cluster) return false;
+  if (!view.leader || !view.term || view.term->value.cause != ha::kStandbyTerm) return false;
+  const auto member = view.members.find(view.leader->value);
+  return member == view.members.end() || member->second.value.role != model::Role::primary;
+}
+
 }  // namespace
 
 Task<RestAnswer> Api::switchover(const Call& call, bool is_switchover) {
@@ -70,6 +79,11 @@ Task<RestAnswer> Api::switchover(const Call& call, bool is_switchover) {
   // The leader carries it out, and in pause nobody elects one.
   if (paused && !view->leader) {
     co_return RestAnswer{503, fmt::format("{} is not possible: there is no leader, and none is elected while the cluster is paused; resume first", is_switchover ? "switchover" : "failover"), false};
+  }
+  if (promotion_awaits_resume(*view)) {
+    co_return RestAnswer{412,
+                         "the standby leader is promoted when the cluster resumes; to change the leader first, set "
+                         "standby_cluster again with pgdba cluster config set"};
   }
   auto to_ask = wire::precheck_switchover(*request, *view);
   if (!to_ask) co_return to_ask.error();

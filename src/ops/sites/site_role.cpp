@@ -110,7 +110,7 @@ Outcome<void> SiteRoleChanger::confirm_change(const wire::JsonValue& site) {
     return confirm("stop replicating to the other site, and no longer notice its promotion");
   if (options_.action == "demote") return confirm("make this site a read-only standby of the other site");
   if (!options_.force) return confirm("make this site the primary site");
-  warn_of_discarded_wal(action_);
+  warn_of_discarded_wal(action_, status_);
   progress_.say(describe_site_lag(site));
   if (const auto& replica = status_.leader_sight()->status->replica; replica && replica->replayed_timestamp)
     progress_.say(

@@ -81,3 +81,20 @@ def test_the_promotion_warns_without_a_reachable_leader(clusters):
     clusters.site.agents["b2"].kill()
     wait_until("the lock expires", 60, lambda: '"standby_leader"' not in http(clusters.url("b1", "cluster"))[1])
     assert re.search(f"{NOT_COMPARED}.* until there is a leader", command(clusters, "config set standby_cluster=null --dry-run"))
+
+
+def test_a_failover_does_not_complete_a_promotion_that_was_stored_in_a_pause(clusters):
+    let_b2_lead_without_the_last_row(clusters, "stopped")
+    command(clusters, "pause")
+    assert AHEAD in command(clusters, "config set standby_cluster=null --yes")
+    assert "set standby_cluster again" in command(clusters, "failover --candidate b1 --yes", code=3)
+    assert clusters.site.sql("b2", "select pg_is_in_recovery()")[0] == "t"
+
+    command(clusters, f"config set standby_cluster.host=127.0.0.1 standby_cluster.port={clusters.site.ports['a1']} --yes")
+    command(clusters, "failover --candidate b1 --yes")
+    command(clusters, "config set standby_cluster=null --yes")
+    command(clusters, "restart b1 --yes")
+    clusters.wait_role("primary", "b1")
+    command(clusters, "resume --yes")
+    clusters.replicates("b1", "b2")
+    assert clusters.content("b2") == ["1", "2", "3"]
