@@ -93,8 +93,7 @@ def test_a_failover_does_not_complete_a_promotion_that_was_stored_in_a_pause(clu
     command(clusters, f"config set standby_cluster.host=127.0.0.1 standby_cluster.port={clusters.site.ports['a1']} --yes")
     command(clusters, "failover --candidate b1 --yes")
     command(clusters, "config set standby_cluster=null --yes")
-    command(clusters, "restart b1 --yes")
-    clusters.wait_role("primary", "b1")
     command(clusters, "resume --yes")
+    clusters.wait_role("primary", "b1")
     clusters.replicates("b1", "b2")
     assert clusters.content("b2") == ["1", "2", "3"]
