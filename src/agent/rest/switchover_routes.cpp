@@ -60,12 +60,15 @@ bool awaits_promotion(const model::ClusterView& view, const std::string& leader_
   return member->second.value.role != model::Role::primary && member->second.value.role != model::Role::standby_leader;
 }
 
-// A request suspends the pause on the standby leader, which would then be promoted instead of the candidate.
-bool promotion_awaits_resume(const model::ClusterView& view) {
-  if (!view.config || !view.config->value.pause || view.config->value.standby_cluster) return false;
-  if (!view.leader || !view.term || view.term->value.cause != ha::kStandbyTerm) return false;
+// A request would suspend the pause on the leader, which would then carry out the promotion or demotion.
+bool role_change_awaits_resume(const model::ClusterView& view) {
+  if (!view.config || !view.config->value.pause || !view.leader || !view.term) return false;
+  const bool standby_term = view.term->value.cause == ha::kStandbyTerm;
   const auto member = view.members.find(view.leader->value);
-  return member == view.members.end() || member->second.value.role != model::Role::primary;
+  const auto reports = [&](model::Role role) { return member != view.members.end() && member->second.value.role == role; };
+  // A leader that runs Patroni does not update the term.
+  if (view.config->value.standby_cluster) return !standby_term && !reports(model::Role::standby_leader);
+  return standby_term && !reports(model::Role::primary);
 }
 
 }  // namespace
@@ -80,10 +83,10 @@ Task<RestAnswer> Api::switchover(const Call& call, bool is_switchover) {
   if (paused && !view->leader) {
     co_return RestAnswer{503, fmt::format("{} is not possible: there is no leader, and none is elected while the cluster is paused; resume first", is_switchover ? "switchover" : "failover"), false};
   }
-  if (promotion_awaits_resume(*view)) {
+  if (role_change_awaits_resume(*view)) {
     co_return RestAnswer{412,
-                         "the standby leader is promoted when the cluster resumes; to change the leader first, set "
-                         "standby_cluster again with pgdba cluster config set"};
+                         "a promotion or demotion waits for the end of the pause; run pgdba cluster resume to complete "
+                         "it, or revert the change of standby_cluster to change the leader first"};
   }
   auto to_ask = wire::precheck_switchover(*request, *view);
   if (!to_ask) co_return to_ask.error();

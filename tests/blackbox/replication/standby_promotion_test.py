@@ -1,4 +1,4 @@
-"""The promotion of a standby cluster in which another member has WAL that the standby leader lacks."""
+"""Changes of a cluster's role that would discard WAL which a member has."""
 import os
 import re
 import subprocess
@@ -15,6 +15,7 @@ pytestmark = pytest.mark.timeout(300)
 AHEAD = "b1 has WAL that the standby leader lacks"
 UNKNOWN = "b1 may have WAL that the standby leader lacks"
 NOT_COMPARED = "members may have WAL that the standby leader lacks"
+AWAITS_RESUME = "waits for the end of the pause"
 
 
 def command(clusters, line, code=0, members=("b1", "b2")):
@@ -87,7 +88,7 @@ def test_a_failover_does_not_complete_a_promotion_that_was_stored_in_a_pause(clu
     let_b2_lead_without_the_last_row(clusters, "stopped")
     command(clusters, "pause")
     assert AHEAD in command(clusters, "config set standby_cluster=null --yes")
-    assert "set standby_cluster again" in command(clusters, "failover --candidate b1 --yes", code=3)
+    assert AWAITS_RESUME in command(clusters, "failover --candidate b1 --yes", code=3)
     assert clusters.site.sql("b2", "select pg_is_in_recovery()")[0] == "t"
 
     command(clusters, f"config set standby_cluster.host=127.0.0.1 standby_cluster.port={clusters.site.ports['a1']} --yes")
@@ -97,3 +98,19 @@ def test_a_failover_does_not_complete_a_promotion_that_was_stored_in_a_pause(clu
     clusters.wait_role("primary", "b1")
     clusters.replicates("b1", "b2")
     assert clusters.content("b2") == ["1", "2", "3"]
+
+
+def test_a_switchover_does_not_carry_out_a_demotion_that_was_stored_in_a_pause(clusters):
+    clusters.create("a1")
+    clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", "b1", "b2")
+    command(clusters, "promote --yes")
+    clusters.replicates("b1", "b2")
+    command(clusters, "pause")
+    command(clusters, f"config set standby_cluster.host=127.0.0.1 standby_cluster.port={clusters.site.ports['a1']} --yes")
+    assert AWAITS_RESUME in command(clusters, "switchover --candidate b2 --yes --timeout 20", code=3)
+
+    command(clusters, "config set standby_cluster=null --yes")
+    command(clusters, "switchover --candidate b2 --yes")
+    clusters.replicates("b2", "b1")
+    assert clusters.content("b1") == ["1", "2", "3"]
