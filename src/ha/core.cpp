@@ -108,6 +108,7 @@ bool Core::Impl::maintain(Step& step) {
 
 void Core::Impl::observe_pause(Step& step) {
   if (requests.shutdown() && step.paused()) return shutdown.exit_in_pause(step);
+  background.demotion_deferred = defers_demotion(step);
   background.pause_suspended =
       suspends_pause(step, {requests.restart_requested(), requests.reinitialization().has_value(), lock.is_owner(step),
                             voter.frozen(step), wal_source.relay(), etcd.term_seen_at(step)});

@@ -82,6 +82,7 @@ struct StandbyClusterRules {
   bool c6_demoted_reads = true;      // a former primary blocks clients while the remote primary may lack its WAL
   bool c7_voters_have_all_wal = true;  // the sync set of a promotion lists only members that have all WAL
   bool c9_stop_promoted_leader = true;  // a standby leader whose server was promoted outside pgdba stops it
+  bool c10_role_kept_in_pause = true;   // a request that suspends a pause does not promote or demote the cluster
 };
 
 // For an etcd without a trace of the cluster.

@@ -5,6 +5,7 @@
 #include "ha/election/failover_request.h"
 #include "ha/replica/topology.h"
 #include "ha/standby_cluster/remote_primary.h"
+#include "ha/step/keys.h"
 #include "ha/waits.h"
 #include "model/tags.h"
 
@@ -80,6 +81,15 @@ bool suspends_pause(const Step& step, const PauseInput& in) {
       (in.restart_requested || (in.reinitialization_requested && step.leader_name() != step.self.name)))
     return true;
   return step.pause_suspended() && !has_settled(step, in);
+}
+
+// The kind of term is not sufficient evidence, because the recovery of a standby cluster also begins an ordinary one.
+bool defers_demotion(const Step& step) {
+  if (!step.config().pause || !step.keys().term || step.termless() || step.term_began_by(kStandbyTerm)) return false;
+  if (step.demotion_deferred() || !step.config().standby_cluster) return true;
+  if (step.leader_name() == step.self.name) return step.is_primary();
+  const model::Member* leader = step.member(step.leader_name());
+  return leader != nullptr && leader->role == model::Role::primary;
 }
 
 }  // namespace pgdba::ha

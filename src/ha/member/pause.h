@@ -4,6 +4,9 @@
 // Invariant: the exception ends when this member serves as the primary or streams from the new leader. For a standby
 // leader, it ends even if the remote cluster does not respond. It is derived from the keys and the local server, so
 // that an agent that is restarted meanwhile continues.
+//
+// Invariant (C10): the exception does not change the cluster's role. A standby term lasts until the pause ends, and a
+// cluster that was seen to have a primary in this pause keeps one, unless the other site was promoted.
 #pragma once
 
 #include <string>
@@ -23,5 +26,7 @@ struct PauseInput {
 
 // The next value of Step::pause_suspended().
 bool suspends_pause(const Step& step, const PauseInput& in);
+// The next value of Step::demotion_deferred().
+bool defers_demotion(const Step& step);
 
 }  // namespace pgdba::ha

@@ -58,7 +58,13 @@ int Step::sync_node_count() const {
 }
 
 bool Step::of_remote_primary() const {
-  return (config().standby_cluster || site_superseded()) && rules.l6_standby_cluster;
+  if (!rules.l6_standby_cluster) return false;
+  if (site_superseded()) return true;
+  if (config().pause && rules.c10_role_kept_in_pause) {
+    if (in_standby_term()) return true;
+    if (demotion_deferred()) return false;
+  }
+  return config().standby_cluster.has_value();
 }
 
 bool Step::in_standby_term() const {

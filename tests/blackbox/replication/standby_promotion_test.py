@@ -100,7 +100,7 @@ def test_a_failover_does_not_complete_a_promotion_that_was_stored_in_a_pause(clu
     assert clusters.content("b2") == ["1", "2", "3"]
 
 
-def test_a_switchover_does_not_carry_out_a_demotion_that_was_stored_in_a_pause(clusters):
+def store_demotion_in_pause(clusters):
     clusters.create("a1")
     clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))
     clusters.replicates("a1", "b1", "b2")
@@ -108,6 +108,21 @@ def test_a_switchover_does_not_carry_out_a_demotion_that_was_stored_in_a_pause(c
     clusters.replicates("b1", "b2")
     command(clusters, "pause")
     command(clusters, f"config set standby_cluster.host=127.0.0.1 standby_cluster.port={clusters.site.ports['a1']} --yes")
+
+
+def test_a_restart_does_not_carry_out_a_demotion_that_was_stored_in_a_pause(clusters):
+    store_demotion_in_pause(clusters)
+    command(clusters, "restart b1 --yes --timeout 30")
+    clusters.replicates("b1", "b2")
+    assert clusters.content("b2") == ["1", "2", "3"]
+
+    command(clusters, "resume --yes")
+    clusters.wait_role("standby-leader", "b1")
+    clusters.replicates("a1", "b1", "b2")
+
+
+def test_a_switchover_does_not_carry_out_a_demotion_that_was_stored_in_a_pause(clusters):
+    store_demotion_in_pause(clusters)
     assert AWAITS_RESUME in command(clusters, "switchover --candidate b2 --yes --timeout 20", code=3)
 
     command(clusters, "config set standby_cluster=null --yes")
