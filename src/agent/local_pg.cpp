@@ -87,10 +87,12 @@ Task<void> LocalPg::watch() {
   net::Job exits = loop_.start(watch_exits(), "postgres exits");
   net::Job receiver = loop_.start(watch_receiver(), "walreceiver");
   net::Job archiving = loop_.start(archiver_.run(), "archive");
-  BootTime last_alive = loop_.now();
+  BootTime last_alive = loop_.now(), last_steady = last_alive;
   for (;;) {
     // Each reading of a stopped server scans /proc, so one that stays down is polled less often.
-    const Duration interval = loop_.now() > last_alive + 1s ? std::max<Duration>(every_, 100ms) : every_;
+    // So is one that is slow to start or stop.
+    const Duration shortest = loop_.now() > last_alive + 1s ? 100ms : loop_.now() > last_steady + 1s ? 50ms : 0ms;
+    const Duration interval = std::max(every_, shortest);
     if (!wanted_) co_await due_.wait_until(reading_.measured_at + interval);
     wanted_ = false;
     reading_ = co_await observer_.observe(loop_.after(kReading));
@@ -98,6 +100,8 @@ Task<void> LocalPg::watch() {
         reading_.on_disk.upstream_conn_url.empty())
       reading_.restore_command_pid = pg::restore_command_pid(server_.settings().layout);
     if (!reading_.all_dead) last_alive = loop_.now();
+    if (reading_.process == model::PgProcess::running || reading_.process == model::PgProcess::stopped)
+      last_steady = loop_.now();
     if (reading_.answers && !reading_.answers->streaming_from.empty() && !reading_.novote) methods_tried_ = false;
     judge_newcomer();
     reading_.bootstrap_failed = failed_bootstrap_;

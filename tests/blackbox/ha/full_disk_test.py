@@ -1,5 +1,6 @@
 """A disk that is full. The agent tried the same things again at once: most of a processor, and ten lines a second in the log."""
 import os
+import signal
 import subprocess
 import time
 
@@ -68,3 +69,26 @@ def test_a_full_disk_makes_no_agent_spin_and_ends_by_itself(program, folder, sma
         one.close()
         for process in processes.below(small_disk):
             process.kill()
+
+
+def test_the_agent_does_not_spin_while_postgresql_is_slow_to_stop(program, folder):
+    one = Lone(folder)
+    try:
+        one.configure()
+        one.agent.start()
+        wait_until("it leads", 40, lambda: "create_users" in one.agent.tail(400))
+        with open(os.path.join(one.data, "postmaster.pid")) as file:
+            postmaster = file.readline().strip()
+        checkpointer = int(subprocess.check_output(["pgrep", "-P", postmaster, "-f", "checkpointer"]))
+        os.kill(checkpointer, signal.SIGSTOP)
+        try:
+            os.kill(int(postmaster), signal.SIGINT)
+            wait_until("PostgreSQL is stopping", 30, lambda: "PostgreSQL is stopping" in one.agent.tail(400))
+            used, begun = seconds_used(one.agent.pid), time.monotonic()
+            time.sleep(6)  # the measurement period
+            share = (seconds_used(one.agent.pid) - used) / (time.monotonic() - begun)
+        finally:
+            os.kill(checkpointer, signal.SIGCONT)
+        assert share < 0.06
+    finally:
+        one.close()
