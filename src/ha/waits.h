@@ -96,6 +96,7 @@ inline constexpr Duration kRetry = 1s;
 inline constexpr Duration kRetryLater = 10s;   // each attempt is costly, or fills the log
 inline constexpr Duration kStartAgain = 25ms;  // doubles with each start that fails
 inline constexpr Duration kStartAgainAtMost = 5s;
+inline constexpr Duration kEarlyCrash = 1s;  // a crash this soon after a start delays the next one, like a failed start
 inline constexpr Duration kMakeSlotAgain = 5s;
 inline constexpr Duration kCopySlotsAgain = 30s;  // each attempt stops the standby
 

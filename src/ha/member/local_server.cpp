@@ -11,6 +11,10 @@ namespace pgdba::ha {
 using model::PgConfig;
 using model::PgProcess;
 
+static Duration start_delay(int failures) {
+  return std::min<Duration>(waits::kStartAgainAtMost, waits::kStartAgain * (1 << std::min(failures, 8)));
+}
+
 void LocalServer::observe(const Step& step) {
   const bool first = !std::exchange(observed_, true);
   if (!step.stopped()) {
@@ -19,15 +23,19 @@ void LocalServer::observe(const Step& step) {
   } else if (stopped_since_ == BootTime{}) {
     stopped_since_ = step.now;
   }
+  if (started_at_ == BootTime{} || !step.stopped() || !step.pg_is_current()) return;
+  const bool early = step.pg().exit_unexpected && step.now < started_at_ + waits::kEarlyCrash;
+  started_at_ = {};
+  early_crashes_ = early ? early_crashes_ + 1 : 0;
+  if (early) start_at_ = step.now + start_delay(early_crashes_);
 }
 
 void LocalServer::completed(const Step& step, const Finished& finished) {
   if (finished.is<StopPg>() && finished.ok()) may_write_ = false;
   if (finished.is<StartPg>() && !finished.dropped()) {
     failed_starts_ = finished.ok() ? 0 : failed_starts_ + 1;
-    const Duration delay =
-        std::min<Duration>(waits::kStartAgainAtMost, waits::kStartAgain * (1 << std::min(failed_starts_, 8)));
-    start_at_ = finished.ok() ? BootTime{} : step.now + delay;
+    start_at_ = finished.ok() ? BootTime{} : step.now + start_delay(failed_starts_);
+    started_at_ = finished.ok() ? step.now : BootTime{};
   }
   if (finished.is<MeasureWal>() && finished.failed()) {
     measure_at_ = step.now + waits::kRetry;

@@ -3,6 +3,8 @@
 // Invariant: may_write() is true whenever the server may be out of recovery.
 //
 // Invariant (H4): after a WAL-related PANIC, the data is marked before the server is started again.
+//
+// Invariant: starts that fail, or whose server crashes at once, are repeated at growing intervals.
 #pragma once
 
 #include <string>
@@ -51,6 +53,8 @@ class LocalServer {
   BootTime outgrown_since_{};
   BootTime leftovers_at_{};  // the last attempt to terminate them
   int failed_starts_ = 0;    // consecutive
+  int early_crashes_ = 0;    // consecutive
+  BootTime started_at_{};    // the last successful start, until that server is seen to have stopped
   BootTime start_at_{};
   BootTime measure_at_{};
   std::string measure_problem_;
