@@ -1,7 +1,6 @@
 #include "remote_site.h"
 
 #include <algorithm>
-#include <utility>
 
 #include "world.h"
 
@@ -281,10 +280,7 @@ std::string RemoteSite::unsettled() const {
 
 void RemoteSite::on_term(const model::TermRecord& term) {
   const auto& config = world_.etcd.state().config;
-  const bool after_standby_term = std::exchange(in_standby_term_, term.cause == "standby");
-  const bool defers_demotion = config && config->value.pause && !after_standby_term;  // C10
-  if (in_standby_term_ ||
-      (config && ((config->value.standby_cluster && !defers_demotion) || config->value.site.superseded)))
+  if (term.cause == "standby" || (config && (config->value.standby_cluster || config->value.site.superseded)))
     read_only_terms_.insert(term.term);
 }
 

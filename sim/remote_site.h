@@ -71,7 +71,6 @@ class RemoteSite {
   model::SiteLink link_{true, false, {}, {}};
   std::optional<RecordId> required_;  // the last record before a planned promotion
   std::set<model::Term> read_only_terms_;
-  bool in_standby_term_ = false;
 };
 
 }  // namespace pgdba::sim

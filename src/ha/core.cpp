@@ -108,7 +108,6 @@ bool Core::Impl::maintain(Step& step) {
 
 void Core::Impl::observe_pause(Step& step) {
   if (requests.shutdown() && step.paused()) return shutdown.exit_in_pause(step);
-  background.demotion_deferred = defers_demotion(step);
   background.pause_suspended =
       suspends_pause(step, {requests.restart_requested(), requests.reinitialization().has_value(), lock.is_owner(step),
                             voter.frozen(step), wal_source.relay(), etcd.term_seen_at(step)});
@@ -132,6 +131,7 @@ void Core::Impl::receive_requests(Step& step) {
       case Request::Kind::reinitialize: requests.receive_reinitialization(step, request); break;
     }
   }
+  if (demotion_awaits_resume(step)) requests.refuse_restart(step, kDemotionAwaitsResume);
   // A request that was made to a replica does not survive its election.
   const auto& pending = requests.reinitialization();
   if (pending && !pending->on_standby_leader && lock.is_owner(step)) requests.refuse_reinitialization_of_leader(step);

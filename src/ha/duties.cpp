@@ -1,5 +1,6 @@
 // Chooses the member's state, and calls the parts that carry out its duty. The first condition that holds decides.
 #include "ha/etcd/outdated_etcd.h"
+#include "ha/member/pause.h"
 #include "ha/parts.h"
 #include "ha/step/keys.h"
 #include "ha/step/postgres.h"
@@ -22,7 +23,8 @@ Situation situation_of_owner(const Parts& parts, const Step& step) {
   if (tenure.has_led() && tenure.stop_is_planned() && (step.stopped() || step.pg().wal_end))
     return Situation::hands_over;
   if (tenure.crashed() || exited) return Situation::crashed;
-  if (step.of_remote_primary()) return Situation::demotes_cluster;
+  if (step.of_remote_primary() && !(step.is_primary() && demotion_awaits_resume(step)))
+    return Situation::demotes_cluster;
   // A restart that was requested of a voter must not make it write on its old timeline after it has taken the lock
   // (R1).
   if (tenure.has_led() && step.stopped() && restarts) return Situation::restarts;

@@ -60,7 +60,7 @@ bool awaits_promotion(const model::ClusterView& view, const std::string& leader_
   return member->second.value.role != model::Role::primary && member->second.value.role != model::Role::standby_leader;
 }
 
-// The configuration of the new role lacks what a new leader needs in the present one: its source or its logical slots.
+// A new leader would not be promoted (L6), or would be a standby leader without a source.
 bool role_change_awaits_resume(const model::ClusterView& view) {
   if (!view.config || !view.config->value.pause || !view.leader || !view.term) return false;
   const bool standby_term = view.term->value.cause == ha::kStandbyTerm;

@@ -79,6 +79,11 @@ void KeyRestoration::restore_as_leader(Step& step) {
     claim.timeline =
         std::max(acquisition_.next_timeline(step), known.timelines.empty() ? 1 : known.timelines.rbegin()->first + 1);
   }
+  // A paused leader would not return from an ordinary term to a standby term, and could be promoted in it (C10).
+  if (step.config().pause && known.term->value.cause == kStandbyTerm) {
+    claim = {kStandbyTerm, "the last standby leader is recreating the cluster's keys"};
+    claim.standby_term = &known.term->value;
+  }
   if (!sync.leader.empty()) claim.sync = sync;
   claim.continues_term = serving;
   acquisition_.acquire(step, std::move(txn), claim);

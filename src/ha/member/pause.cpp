@@ -5,7 +5,7 @@
 #include "ha/election/failover_request.h"
 #include "ha/replica/topology.h"
 #include "ha/standby_cluster/remote_primary.h"
-#include "ha/step/keys.h"
+#include "ha/step/timelines.h"
 #include "ha/waits.h"
 #include "model/tags.h"
 
@@ -83,13 +83,11 @@ bool suspends_pause(const Step& step, const PauseInput& in) {
   return step.pause_suspended() && !has_settled(step, in);
 }
 
-// The kind of term is not sufficient evidence, because the recovery of a standby cluster also begins an ordinary one.
-bool defers_demotion(const Step& step) {
-  if (!step.config().pause || !step.keys().term || step.termless() || step.term_began_by(kStandbyTerm)) return false;
-  if (step.demotion_deferred() || !step.config().standby_cluster) return true;
-  if (step.leader_name() == step.self.name) return step.is_primary();
-  const model::Member* leader = step.member(step.leader_name());
-  return leader != nullptr && leader->role == model::Role::primary;
+// The recovery of a standby cluster also begins an ordinary term, but has no WAL of its own to lose.
+bool demotion_awaits_resume(const Step& step) {
+  if (!step.config().pause || !step.config().standby_cluster || !step.rules.c10_role_kept_in_pause) return false;
+  if (step.leader_name() != step.self.name || step.in_standby_term() || step.site_superseded()) return false;
+  return step.is_primary() || (step.present() && written_here(step, known_local_wal(step).timeline));
 }
 
 }  // namespace pgdba::ha

@@ -5,8 +5,9 @@
 // leader, it ends even if the remote cluster does not respond. It is derived from the keys and the local server, so
 // that an agent that is restarted meanwhile continues.
 //
-// Invariant (C10): the exception does not change the cluster's role. A standby term lasts until the pause ends, and a
-// cluster that was seen to have a primary in this pause keeps one, unless the other site was promoted.
+// Invariant (C10): the exception does not change the cluster's role. In a pause, a standby term does not end, and none
+// begins over WAL that this cluster wrote, unless the other site was promoted. L6 still holds, so a primary that stops
+// meanwhile is not replaced.
 #pragma once
 
 #include <string>
@@ -26,7 +27,10 @@ struct PauseInput {
 
 // The next value of Step::pause_suspended().
 bool suspends_pause(const Step& step, const PauseInput& in);
-// The next value of Step::demotion_deferred().
-bool defers_demotion(const Step& step);
+
+// Whether the lock holder must not demote the cluster yet. It then refuses requests that would stop its primary.
+bool demotion_awaits_resume(const Step& step);
+inline constexpr const char* kDemotionAwaitsResume =
+    "a demotion waits for the end of the pause; run pgdba cluster resume to complete it, or remove standby_cluster";
 
 }  // namespace pgdba::ha

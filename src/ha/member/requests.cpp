@@ -38,6 +38,12 @@ void Requests::receive_restart(Step& step, const Request& request) {
   stopped_for_restart_ = false;
 }
 
+void Requests::refuse_restart(Step& step, const std::string& why) {
+  if (!restart_ || stopped_for_restart_ || step.under_way<StopPg>()) return;
+  step.emit(Answer{*restart_, false, why}, why);
+  answered_restart_ = std::exchange(restart_, std::nullopt);
+}
+
 void Requests::receive_reinitialization(Step& step, const Request& request) {
   if ((reinitialization_ && reinitialization_->id == request.id) || answered_reinitialization_ == request.id) return;
   const auto refuse = [&](const char* text, const char* why) { step.emit(Answer{request.id, false, text}, why); };

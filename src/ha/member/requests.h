@@ -28,6 +28,8 @@ class Requests {
   void drop_abandoned_restart(const Step& step);
   void receive_shutdown(Step& step, const Request& request);
   void receive_restart(Step& step, const Request& request);
+  // Does nothing unless a restart is pending and has not begun.
+  void refuse_restart(Step& step, const std::string& why);
   void receive_reinitialization(Step& step, const Request& request);
   // Does nothing if no reinitialization is pending.
   void answer_reinitialization(Step& step, bool ok, const std::string& text, const std::string& why);

@@ -6,8 +6,7 @@
 //
 // Invariant (R1): it writes only on the timeline that its term has reserved.
 //
-// Invariant (L6): while the configuration names a remote primary, the cluster is demoted instead, unless a pause
-// defers the demotion (C10).
+// Invariant (L6): while the configuration names a remote primary, the cluster is demoted instead.
 #pragma once
 
 #include <string>

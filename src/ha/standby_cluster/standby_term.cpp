@@ -6,6 +6,7 @@
 #include "ha/election/eligibility.h"
 #include "ha/lock/leader_lock.h"
 #include "ha/member/local_server.h"
+#include "ha/member/pause.h"
 #include "ha/primary/primary_health.h"
 #include "ha/primary/tenure.h"
 #include "ha/standby_cluster/remote_primary.h"
@@ -121,6 +122,10 @@ void StandbyTerm::resign(Step& step, const std::string& why) {
 }
 
 void StandbyTerm::demote_cluster(Step& step) {
+  if (demotion_awaits_resume(step)) {
+    step.say(kDemotionAwaitsResume);
+    return step.warn(step.state());
+  }
   step.say(Situation::demotes_cluster);
   step.observe(20ms);
   health_.stop_if_hung(step);

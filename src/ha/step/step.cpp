@@ -58,13 +58,8 @@ int Step::sync_node_count() const {
 }
 
 bool Step::of_remote_primary() const {
-  if (!rules.l6_standby_cluster) return false;
-  if (site_superseded()) return true;
-  if (config().pause && rules.c10_role_kept_in_pause) {
-    if (in_standby_term()) return true;
-    if (demotion_deferred()) return false;
-  }
-  return config().standby_cluster.has_value();
+  const bool promotion_waits = config().pause && rules.c10_role_kept_in_pause && in_standby_term();
+  return (config().standby_cluster || site_superseded() || promotion_waits) && rules.l6_standby_cluster;
 }
 
 bool Step::in_standby_term() const {

@@ -26,7 +26,6 @@ struct Background {
   model::Term newest_term = 0;                     // ever seen by this member; see Step::note_term()
   const MemberKeys* members_of_patroni = nullptr;  // set while pgdba/term does not describe the leader (M1)
   bool pause_suspended = false;                    // an operator's request is carried out despite a pause
-  bool demotion_deferred = false;                  // the cluster keeps its primary until the pause ends (C10)
 };
 
 class Step {
@@ -109,8 +108,7 @@ class Step {
   [[nodiscard]] bool site_superseded() const {
     return config().site.superseded || view.site == SiteStanding::superseded;
   }
-  [[nodiscard]] bool demotion_deferred() const { return background_.demotion_deferred; }
-  [[nodiscard]] bool of_remote_primary() const;  // as configured, except for a change that a pause defers (C10)
+  [[nodiscard]] bool of_remote_primary() const;  // as configured; a pause defers a promotion (C10)
   [[nodiscard]] bool in_standby_term() const;    // as in effect
   [[nodiscard]] bool led_by_standby() const;     // the same, or under a standby leader that runs Patroni
 

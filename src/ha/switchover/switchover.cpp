@@ -6,6 +6,7 @@
 
 #include "ha/election/failover_request.h"
 #include "ha/lock/failsafe_leader.h"
+#include "ha/member/pause.h"
 #include "ha/member/requests.h"
 #include "ha/primary/primary.h"
 #include "ha/primary/tenure.h"
@@ -57,6 +58,10 @@ bool Switchover::proceed(Step& step) {
 
 bool Switchover::begin_on_request(Step& step) {
   const std::string& wanted = step.keys().failover->value.candidate;
+  if (demotion_awaits_resume(step)) {
+    refuse_failover_request(step, wanted, kDemotionAwaitsResume);
+    return false;
+  }
   const CandidateChoice::Result candidate =
       step.config().pause && wanted.empty()
           ? CandidateChoice::Result{"", "switchover is possible only to a specific candidate in a paused state"}
@@ -144,6 +149,7 @@ bool Switchover::drain(Step& step, const model::Switchover& record) {
     return true;
   };
   if (published_at_ == BootTime{}) return cancel("the agent that started the switchover has exited");
+  if (demotion_awaits_resume(step)) return cancel(kDemotionAwaitsResume);
   const bool shuts_down = requests_.shutdown().has_value();
   const BootTime grace_ends = published_at_ + std::chrono::milliseconds(record.notice_ms) +
                               (shuts_down ? std::min(grace_, step.budgets.switchover_grace) : grace_);

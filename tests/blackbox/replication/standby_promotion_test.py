@@ -112,7 +112,7 @@ def store_demotion_in_pause(clusters):
 
 def test_a_restart_does_not_carry_out_a_demotion_that_was_stored_in_a_pause(clusters):
     store_demotion_in_pause(clusters)
-    command(clusters, "restart b1 --yes --timeout 30")
+    assert AWAITS_RESUME in command(clusters, "restart b1 --yes --timeout 30", code=1)
     clusters.replicates("b1", "b2")
     assert clusters.content("b2") == ["1", "2", "3"]
 

@@ -59,15 +59,35 @@ std::string primary_in_pause(bool demotion, const std::string& request, const ha
 TEST(RoleChangeInPause, a_demotion_waits_for_resume) {
   ha::Rules broken;
   broken.c10_role_kept_in_pause = false;
-  for (const auto& [request, primary] : {std::pair{"a: restart asked", "a"}, {"b: switchover to it asked", "b"}}) {
-    EXPECT_EQ(primary_in_pause(true, request), primary) << request;
+  for (const char* request : {"a: restart asked", "b: switchover to it asked"}) {
+    EXPECT_EQ(primary_in_pause(true, request), "a") << request;
     EXPECT_EQ(primary_in_pause(true, request, broken), "") << request;
   }
 }
 
 TEST(RoleChangeInPause, a_promotion_waits_for_resume) {
-  for (const char* request : {"a: restart asked", "b: switchover to it asked"})
+  const char* const after_loss_of_etcd = "cluster: etcd wiped\nwait 30s\na: restart asked";
+  for (const char* request : {"a: restart asked", "b: switchover to it asked", after_loss_of_etcd})
     EXPECT_EQ(primary_in_pause(false, request), "") << request;
+}
+
+// The demotion is stored at each stage of a request that is already running, and then reverted.
+TEST(RoleChangeInPause, a_running_request_does_not_begin_a_demotion) {
+  for (const std::string request : {"a: restart asked", "b: switchover to it asked"}) {
+    for (int delay_ms = 0; delay_ms < 1500; delay_ms += 30) {
+      Story story;
+      World& world = story.world();
+      std::string transcript =
+          story.run(fmt::format("wait 1s\ncluster: pause\nwait 2s\n{}\nwait {}ms", request, delay_ms));
+      configure_standby_cluster(world, true);
+      transcript += story.run("wait 10s");
+      EXPECT_NE(world.etcd.state().term->value.cause, "standby") << transcript;
+      configure_standby_cluster(world, false);
+      transcript += story.run("wait 10s");
+      EXPECT_TRUE(world.node(0).pg.is_primary() || world.node(1).pg.is_primary()) << transcript;
+      EXPECT_EQ(transcript.find("\n! "), std::string::npos) << transcript;
+    }
+  }
 }
 
 }  // namespace
