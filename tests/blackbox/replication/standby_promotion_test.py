@@ -1,6 +1,7 @@
 """Changes of a cluster's role that would discard WAL which a member has."""
 import os
 import re
+import shutil
 import subprocess
 
 import pytest
@@ -98,6 +99,25 @@ def test_a_failover_does_not_complete_a_promotion_that_was_stored_in_a_pause(clu
     clusters.wait_role("primary", "b1")
     clusters.replicates("b1", "b2")
     assert clusters.content("b2") == ["1", "2", "3"]
+
+
+def test_a_promotion_waits_for_the_end_of_a_pause_in_which_etcd_was_lost(clusters):
+    clusters.create("a1")
+    clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", "b1", "b2")
+    command(clusters, "pause")
+    command(clusters, "config set standby_cluster=null --yes")
+    clusters.site.etcd.stop()
+    shutil.rmtree(f"{clusters.site.directory}/etcd/etcd1")
+    clusters.site.etcd.start()
+    wait_until("b1 has recreated the keys", 60, lambda: "recreating the cluster's keys" in clusters.site.agents["b1"].tail(100))
+    clusters.wait_role("standby-leader", "b1")
+    command(clusters, "restart b1 --yes --timeout 30")
+    assert clusters.site.sql("b1", "select pg_is_in_recovery()")[0] == "t"
+
+    command(clusters, "resume --yes")
+    clusters.wait_role("primary", "b1")
+    clusters.replicates("b1", "b2")
 
 
 def store_demotion_in_pause(clusters):

@@ -66,8 +66,7 @@ TEST(RoleChangeInPause, a_demotion_waits_for_resume) {
 }
 
 TEST(RoleChangeInPause, a_promotion_waits_for_resume) {
-  const char* const after_loss_of_etcd = "cluster: etcd wiped\nwait 30s\na: restart asked";
-  for (const char* request : {"a: restart asked", "b: switchover to it asked", after_loss_of_etcd})
+  for (const char* request : {"a: restart asked", "b: switchover to it asked"})
     EXPECT_EQ(primary_in_pause(false, request), "") << request;
 }
 
