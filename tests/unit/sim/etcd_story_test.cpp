@@ -124,6 +124,19 @@ TEST(Story, timelines_that_a_recovery_abandoned_do_not_block_its_leader) {
   EXPECT_EQ(story.world().leader(), 0);
 }
 
+// The power fails just after a promotion, which the member that leads next has streamed but not yet recorded.
+TEST(Story, a_recovery_records_a_timeline_that_only_other_members_remember) {
+  Story story([](Plan& plan) { plan.writers = plan.direct_writers = 0; });
+  World& world = story.world();
+  const auto outdated = world.node(0).cluster_record;
+  story.run("b: switchover to it asked\nuntil b leads\nwait 10s");
+  stop_all_without_etcd(world);
+  world.node(0).cluster_record = outdated;
+  story.run("a: power back\nb: power back\nc: power back\nwait 30s");
+  EXPECT_EQ(world.leader(), 0);
+  EXPECT_TRUE(world.settled());
+}
+
 TEST(Story, members_with_abandoned_terms_rejoin_after_a_recovery) {
   Story story([](Plan& plan) { plan.writers = 0; });
   recover_with_oldest_member(story);
