@@ -185,6 +185,18 @@ bool DiskRecovery::recover(Step& step) {
   return false;
 }
 
+// The disk record can be behind the WAL. Members whose timeline etcd lacks would not follow this one (D5).
+static std::map<uint32_t, model::TimelineRecord> timelines_with_reported(const Step& step,
+                                                                         const model::ClusterRecord& record) {
+  auto timelines = record.timelines;
+  for (const auto& [name, report] : step.keys().data) {
+    for (const auto& [number, timeline] : report.value.timelines) {
+      if (has_nonce(step, number, timeline.nonce)) timelines.emplace(number, timeline);
+    }
+  }
+  return timelines;
+}
+
 void DiskRecovery::lead_with_local_data(Step& step, Cause cause) {
   if (!step.dcs_ready()) return;
   const model::ClusterView& keys = step.keys();
@@ -201,12 +213,12 @@ void DiskRecovery::lead_with_local_data(Step& step, Cause cause) {
   }
   create_cluster_keys(step, txn, std::to_string(step.pg().control->system_id));
   if (const auto& record = disk_.record(); record && record->system_id == step.pg().control->system_id) {
-    for (const auto& [number, timeline] : record->timelines) {
+    const auto timelines = timelines_with_reported(step, *record);
+    for (const auto& [number, timeline] : timelines) {
       newest = std::max(newest, number);
       // A leader under an outdated etcd may have used the number again (D5).
       const bool reused = disk_.term_of_timeline(step, number) != 0 && !term_of(step, number);
-      if ((keys.timelines.contains(number) && !reused) ||
-          number + kTimelinesWritten <= record->timelines.rbegin()->first)
+      if ((keys.timelines.contains(number) && !reused) || number + kTimelinesWritten <= timelines.rbegin()->first)
         continue;
       txn.puts.emplace_back(timeline_key(number), timeline, 0);
     }

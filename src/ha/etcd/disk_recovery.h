@@ -46,8 +46,8 @@ class DiskRecovery {
   void publish_report(Step& step);
   // Returns false if this member only waits for others.
   bool recover(Step& step);
-  // Recreates the keys from the disk record. `sync` has no standbys, because it is not known which of them have all
-  // writes.
+  // Recreates the keys from the disk record, and from the other members' reports for local timelines that it lacks.
+  // `sync` has no standbys, because it is not known which of them have all writes.
   void lead_with_local_data(Step& step, Cause cause);
 
  private:
