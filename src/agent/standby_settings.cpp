@@ -50,7 +50,9 @@ void StandbySettings::update(const model::ClusterView& view) {
     const bool newer = revision_ != 0 && view.term->mod > revision_;
     if ((changed || newer) && !in_term_.empty()) settings_.recovery[kRestoreCommandKey] = in_term_;
   }
-  set_section(view.config->value.standby_cluster);
+  // A pause defers the promotion (C10), so an apply delay stays in effect.
+  if (view.config->value.standby_cluster || !view.config->value.pause || promoted_)
+    set_section(view.config->value.standby_cluster);
   revision_ = view.config->value.standby_cluster ? view.config->mod : 0;
 }
 

@@ -83,11 +83,13 @@ bool suspends_pause(const Step& step, const PauseInput& in) {
   return step.pause_suspended() && !has_settled(step, in);
 }
 
-// The recovery of a standby cluster also begins an ordinary term, but has no WAL of its own to lose.
 bool demotion_awaits_resume(const Step& step) {
   if (!step.config().pause || !step.config().standby_cluster || !step.rules.c10_role_kept_in_pause) return false;
   if (step.leader_name() != step.self.name || step.in_standby_term() || step.site_superseded()) return false;
-  return step.is_primary() || (step.present() && written_here(step, known_local_wal(step).timeline));
+  if (step.is_primary()) return true;
+  // The recovery of a standby cluster also begins an ordinary term.
+  if (step.term_began_by("recovery") && !step.pg().timeline_starts.contains(step.leader_timeline())) return false;
+  return step.present() && written_here(step, known_local_wal(step).timeline);
 }
 
 }  // namespace pgdba::ha

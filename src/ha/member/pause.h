@@ -5,9 +5,9 @@
 // leader, it ends even if the remote cluster does not respond. It is derived from the keys and the local server, so
 // that an agent that is restarted meanwhile continues.
 //
-// Invariant (C10): the exception does not change the cluster's role. In a pause, a standby term does not end, and none
-// begins over WAL that this cluster wrote, unless the other site was promoted. L6 still holds, so a primary that stops
-// meanwhile is not replaced.
+// Invariant (C10): the exception does not change the cluster's role. In a pause, a standby term does not end, and a
+// primary's term does not become one unless the other site was promoted. L6 still holds, so no member is promoted if
+// the primary stops meanwhile. A standby leader does not discard diverged data.
 #pragma once
 
 #include <string>

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ha/member/pause.h"
 #include "ha/step/postgres.h"
 #include "ha/waits.h"
 
@@ -47,7 +48,7 @@ void PrimaryHealth::watch(Step& step, bool runs_pre_promote) {
   const bool leads_standby = step.in_standby_term() && (step.running() || step.copying());
   // A fast stop has a time limit of its own.
   if (step.is_primary() || leads_standby || step.serves_unobserved() || runs_pre_promote ||
-      step.actions.stops(StopPg::Mode::fast)) {
+      step.actions.stops(StopPg::Mode::fast) || demotion_awaits_resume(step)) {
     outage_ = {};
     return;
   }

@@ -28,6 +28,8 @@ static std::string why_keep_diverged_data(const Step& step, const UpstreamHistor
         step.self.name);
   }
   if (has_unsaved_wal(step)) return "this site wrote that WAL; to save it and continue, run: pgdba cluster demote";
+  if (step.config().pause && step.rules.c10_role_kept_in_pause)
+    return "the cluster is paused; to discard it, run: pgdba cluster resume";
   for (const auto& [name, member] : step.keys().members) {
     if (name != step.self.name && step.running() && member.value.state == PgState::creating_replica)
       return fmt::format("waiting until {} has finished cloning", name);

@@ -120,6 +120,23 @@ def test_a_promotion_waits_for_the_end_of_a_pause_in_which_etcd_was_lost(cluster
     clusters.replicates("b1", "b2")
 
 
+def test_an_apply_delay_lasts_until_the_end_of_the_pause(clusters):
+    clusters.create("a1")
+    clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", "b1", "b2")
+    command(clusters, "config set standby_cluster.recovery_min_apply_delay=1h --yes")
+    wait_until("the delay applies", 30, lambda: clusters.site.sql("b1", "show recovery_min_apply_delay")[0] == "1h")
+    clusters.write("a1")
+    command(clusters, "pause")
+    command(clusters, "config set standby_cluster=null --yes")
+    command(clusters, "restart b1 --yes --timeout 30")
+    assert clusters.content("b1") == ["1"]
+
+    command(clusters, "resume --yes")
+    clusters.wait_role("primary", "b1")
+    assert clusters.content("b1") == ["1", "2"]
+
+
 def store_demotion_in_pause(clusters):
     clusters.create("a1")
     clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))

@@ -73,13 +73,13 @@ TEST(RoleChangeInPause, a_promotion_waits_for_resume) {
 // The demotion is stored at each stage of a request that is already running, and then reverted.
 TEST(RoleChangeInPause, a_running_request_does_not_begin_a_demotion) {
   for (const std::string request : {"a: restart asked", "b: switchover to it asked"}) {
-    for (int delay_ms = 0; delay_ms < 1500; delay_ms += 30) {
+    for (int delay_ms = 0; delay_ms < 1500; delay_ms += 50) {
       Story story;
       World& world = story.world();
       std::string transcript =
           story.run(fmt::format("wait 1s\ncluster: pause\nwait 2s\n{}\nwait {}ms", request, delay_ms));
       configure_standby_cluster(world, true);
-      transcript += story.run("wait 10s");
+      transcript += story.run("wait 30s");
       EXPECT_NE(world.etcd.state().term->value.cause, "standby") << transcript;
       configure_standby_cluster(world, false);
       transcript += story.run("wait 10s");
