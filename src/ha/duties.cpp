@@ -65,6 +65,7 @@ Situation choose_situation(Parts& parts, Step& step) {
 
 void rest_in_pause(Parts& parts, Step& step) {
   parts.health.restart_clock();
+  parts.cluster_promotion.cancel();  // the archive can grow during the pause (C8)
   // A pause that was lost with etcd cannot be ended. The last leader recreates the keys, including the configuration.
   const bool other_leader = step.keys().leader && step.leader_name() != step.self.name;
   if (parts.etcd.reset_at() && !step.keys().config && !other_leader) return parts.key_restoration.restore(step);

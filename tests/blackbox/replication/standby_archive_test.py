@@ -109,6 +109,21 @@ def test_a_promotion_waits_for_a_slow_archive(clusters, command):
     assert clusters.content("b1") == ["1", "2", "3", "4"]
 
 
+def test_a_promotion_reads_the_archive_again_after_a_pause(clusters):
+    write_and_archive = create_with_archive(clusters)
+    set_restore_command(clusters, "sleep 2; {}")
+    clusters.configure("b1", standby_cluster=None)
+    interval = "show wal_retrieve_retry_interval"
+    wait_until("the archive counts as slow", 30, lambda: clusters.site.sql("b1", interval)[0] == "30s")
+    clusters.configure("b1", pause=True)
+    waits = "select count(*) from pg_stat_activity where wait_event = 'RecoveryRetrieveRetryInterval'"
+    wait_until("PostgreSQL waits for its next attempt", 30, lambda: clusters.site.sql("b1", waits)[0] == "1")
+    write_and_archive()
+    clusters.configure("b1", pause=None)
+    clusters.wait_role("primary", "b1")
+    assert clusters.content("b1") == ["1", "2"]
+
+
 def test_a_promotion_warns_when_it_abandons_the_archive(clusters):
     create_with_archive(clusters)
     clusters.configure("b1", standby_cluster={"restore_command": "touch ../stalled; sleep 100; false"})
