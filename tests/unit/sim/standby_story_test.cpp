@@ -49,7 +49,7 @@ std::string primary_in_pause(bool demotion, const std::string& request, const ha
   story.run("wait 10s\ncluster: pause\nwait 2s");
   configure_standby_cluster(world, demotion);
   std::string transcript = story.run("wait 2s\n" + request + "\nwait 20s");
-  const std::string result = primary();
+  std::string result = primary();
   transcript += story.run("cluster: resume\nwait 20s");
   EXPECT_EQ(transcript.find("\n! "), std::string::npos) << transcript;
   EXPECT_EQ(primary().empty(), demotion) << transcript;
