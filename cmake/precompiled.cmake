@@ -5,6 +5,11 @@ set(PGDBA_STD_HEADERS <algorithm> <array> <charconv> <chrono> <cstdint> <cstdlib
   <memory> <optional> <ranges> <set> <string> <string_view> <utility> <variant> <vector> <fmt/format.h> <tl/expected.hpp>)
 # Asio's own code is compiled once, in net/asio.cpp; whoever awaits a task must see the same choice.
 set(PGDBA_ASIO_CHOICE BOOST_ASIO_SEPARATE_COMPILATION BOOST_ASIO_NO_DEPRECATED)
+if(CMAKE_CXX_COMPILER_ID MATCHES "Clang")
+  # Clang 16 keeps the address of a thread-local variable across co_await. A task that continues on another thread would then share
+  # Asio's memory cache with the first one. With this definition, Asio calls pthread_getspecific() each time.
+  list(APPEND PGDBA_ASIO_CHOICE BOOST_ASIO_DISABLE_THREAD_KEYWORD_EXTENSION)
+endif()
 # Optimizing the code of the tests takes longer than running it. The libraries under test keep their own options.
 set(PGDBA_TEST_OPTIONS -O0 -U_FORTIFY_SOURCE)
 file(WRITE ${PROJECT_BINARY_DIR}/precompiled.cpp "")

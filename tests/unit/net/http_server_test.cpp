@@ -5,6 +5,8 @@
 #include <gtest/gtest.h>
 #include <netinet/in.h>
 #include <poll.h>
+#include <pthread.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -360,6 +362,31 @@ TEST_F(HttpServerTest, a_cancelled_request_leaves_its_connection_closed) {
     EXPECT_TRUE(!refused && refused.error().code == Errc::unavailable);
   };
   ASSERT_TRUE(mine.run_blocking(main(), os::boot_now() + 10s));
+}
+
+// Built with clang 16, the accepting task used the thread-local variables of the thread on which it began, which corrupted the heap.
+TEST_F(HttpServerTest, does_not_use_the_thread_that_began_to_listen) {
+  constexpr size_t kStackSize = size_t{8} << 20;
+  // The thread-local variables are stored in the stack's memory.
+  void* stack = mmap(nullptr, kStackSize, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  ASSERT_NE(stack, MAP_FAILED);
+  pthread_attr_t attributes;
+  ASSERT_EQ(pthread_attr_init(&attributes), 0);
+  ASSERT_EQ(pthread_attr_setstack(&attributes, stack, kStackSize), 0);
+  const auto start_server = [](void* test) -> void* {
+    static_cast<HttpServerTest*>(test)->serve();
+    return nullptr;
+  };
+  pthread_t starter{};
+  ASSERT_EQ(pthread_create(&starter, &attributes, start_server, static_cast<HttpServerTest*>(this)), 0);
+  ASSERT_EQ(pthread_join(starter, nullptr), 0);
+  pthread_attr_destroy(&attributes);
+  ASSERT_EQ(mprotect(stack, kStackSize, PROT_NONE), 0);
+
+  Socket client(port);
+  client.send("GET /x HTTP/1.0\r\n\r\n");
+  EXPECT_TRUE(client.read_all().ends_with("GET /x <EOF>"));
+  munmap(stack, kStackSize);
 }
 
 TEST_F(HttpServerTest, a_taken_port_says_so) {
