@@ -4,7 +4,7 @@ SHELL := /bin/bash
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := build
 .PHONY: help build program up package dist install uninstall test test-full test-sim test-faults test-pooler test-servers test-released test-upgrade \
-  test-docker test-sanitize lint long long-status long-record check check-all peers compose-test compose-bench soak bench bench-limits format clean
+  test-docker test-sanitize lint long long-status check check-all peers compose-test compose-bench soak bench bench-limits format clean
 
 JOBS ?= $(shell nproc)
 ARGS ?=
@@ -78,22 +78,19 @@ test-sanitize: ## Unit tests and fuzz corpora of the directories without I/O, un
 lint: ## clang-format, clang-tidy, flake8 and mypy on new code; compiles each changed file alone
 	@$(RUN_SUITES) lint
 
-long: ## Everything that is too slow for CI; takes hours, and skips the parts that have passed with the same sources
+long: ## Everything that is too slow for CI; takes up to six hours, and skips the parts that have passed with the same sources
 	@$(RUN_SUITES) long
 
 long-status: ## The last result, commit and time of each part of the targets long and check-all
 	@. tools/environment; "$$PGDBA_PYTHON" tools/test long-status
 
-long-record: ## Copies this machine's results of those parts to tests/long-results.jsonl, to be committed
-	@. tools/environment; "$$PGDBA_PYTHON" tools/test long-record
-
-long-%: ## One part of the target long; the target long-status lists the names
+long-%: ## One part of the targets long and check-all; the target long-status lists the names
 	@$(RUN_SUITES) $@
 
 check: ## The inner loop: development build, unit and golden tests, 500 simulator seeds
 	@$(RUN_SUITES) check
 
-check-all: ## Before a release: clang 16, ThreadSanitizer, Debian 13's compiler, tests with real Patroni 4, long tests
+check-all: ## Before a release: clang 16, ThreadSanitizer, Debian 13's compiler, real Patroni 4, all long tests
 	@$(RUN_SUITES) check-all
 
 peers: ## Black-box tests against Patroni 4.0.7 and others from a Debian 13 tree (about 1 GB, root)

@@ -9,6 +9,12 @@ if(NOT PGDBA_PURE_ONLY)
   find_package(PostgreSQL REQUIRED)
   find_package(spdlog REQUIRED)
   find_package(CLI11 REQUIRED)
+  # Abseil's shared libraries are renamed with each release, so Debian's static ones are linked. conda-forge has only shared ones.
+  add_library(pgdba_absl_time INTERFACE)
+  foreach(part time time_zone int128)
+    find_library(PGDBA_ABSL_${part} NAMES libabsl_${part}.a absl_${part} REQUIRED)
+    target_link_libraries(pgdba_absl_time INTERFACE ${PGDBA_ABSL_${part}})
+  endforeach()
 endif()
 
 add_library(pgdba_fmt INTERFACE)

@@ -30,7 +30,8 @@ struct Side {
 };
 
 struct RelayWorld {
-  explicit RelayWorld(uint8_t choice) {
+  RelayWorld(uint8_t choice, bool resets) {
+    settings.reset_servers = resets;
     settings.pool_mode = PoolMode::transaction;
     settings.default_pool_size = 1 + (choice & 1);
     settings.max_prepared_statements = 1 + (choice >> 1 & 3);
@@ -361,10 +362,12 @@ struct RelayWorld {
 
 FUZZ_TARGET(pool_relay) {
   if (data.empty()) return;
-  digests().clear();
-  RelayWorld world(static_cast<uint8_t>(data[0]));
-  data = data.substr(1, 4000);
-  for (size_t i = 0; i + 1 < data.size(); i += 2)
-    world.step(static_cast<uint8_t>(data[i]), static_cast<uint8_t>(data[i + 1]));
-  world.end();
+  const std::string_view steps = data.substr(1, 4000);
+  for (const bool resets : {false, true}) {
+    digests().clear();
+    RelayWorld world(static_cast<uint8_t>(data[0]), resets);
+    for (size_t i = 0; i + 1 < steps.size(); i += 2)
+      world.step(static_cast<uint8_t>(steps[i]), static_cast<uint8_t>(steps[i + 1]));
+    world.end();
+  }
 }

@@ -28,7 +28,7 @@ set(CPACK_DEBIAN_COMPRESSION_TYPE xz)
 
 # rpmbuild derives the required libraries from the program. Red Hat's repositories have no etcd, and a witness needs no PostgreSQL.
 set(CPACK_RPM_PACKAGE_ARCHITECTURE "$ENV{ARCHITECTURE}")
-set(CPACK_RPM_PACKAGE_LICENSE "MIT AND BSD-3-Clause AND BSL-1.0 AND CC0-1.0 AND Unicode-DFS-2015")
+set(CPACK_RPM_PACKAGE_LICENSE "MIT AND Apache-2.0 AND BSD-3-Clause AND BSL-1.0 AND CC0-1.0 AND Unicode-DFS-2015")
 set(CPACK_RPM_PACKAGE_GROUP Unspecified)
 set(CPACK_RPM_PACKAGE_DESCRIPTION "${CPACK_PACKAGE_DESCRIPTION}")
 set(CPACK_RPM_PACKAGE_SUGGESTS "etcd, pgbackrest")

@@ -24,6 +24,23 @@ void Checkers::forget_writes() {
   read_.clear();
 }
 
+void Checkers::forget_overwritten_writes() {
+  const auto is_lost = [this](RecordId id) {
+    if (copies(id, -1) > 0) return false;
+    Record& record = world_.records[id];
+    record.discarded = record.discarded || record.acknowledged;
+    record.acknowledged = record.read = false;
+    return true;
+  };
+  std::erase_if(acknowledged_, is_lost);
+  std::erase_if(read_, is_lost);
+}
+
+void Checkers::entrust_writes_to(int member) {
+  if (!acknowledged_.empty() && copies(acknowledged_.back(), member) == 0) entrusted_[member] = acknowledged_.back();
+  forget_writes();
+}
+
 void Checkers::forget_primary() {
   newest_ = -1;
   newest_term_ = -1;
@@ -180,6 +197,10 @@ void Checkers::on_sync_release(RecordId record, int member, int count) {
 
 void Checkers::on_replace(int member, int source) {
   if (world_.remote_site) world_.remote_site->on_replace(member, source);
+  if (const auto write = entrusted_.find(member); write != entrusted_.end()) {
+    violate("A", fmt::format("{} destroys the only copy of the acknowledged write at {} (R8)", world_.name(member),
+                             format_lsn(world_.records[write->second].end)));
+  }
   const auto& sync = world_.etcd.state().sync;
   // "Leader only" is one copy by its meaning; two members cannot keep two others.
   const auto able = std::ranges::count_if(world_.plan.tags, model::may_be_synchronous);

@@ -59,6 +59,12 @@ class Checkers {
   void check_all(int member);
   // The operator has accepted the loss of these writes.
   void forget_writes();
+  // A fault has replaced every disk that held these writes.
+  void forget_overwritten_writes();
+  // The other members continue without the writes that this one has. It must keep them until the operator decides (R8).
+  void entrust_writes_to(int member);
+  [[nodiscard]] bool has_entrusted_writes(int member) const { return entrusted_.contains(member); }
+  void release_writes_of(int member) { entrusted_.erase(member); }
   // The operator has given up the newest primary. The next one may have a lower term, but must have all writes.
   void forget_primary();
   void violate(std::string promise, std::string text);
@@ -81,6 +87,7 @@ class Checkers {
   std::vector<RecordId> unacknowledged_;
   std::vector<RecordId> acknowledged_;
   std::vector<RecordId> read_;
+  std::map<int, RecordId> entrusted_;  // the last acknowledged write that only this member has
   std::optional<Violation> violation_;
   int newest_ = -1;
   model::Term newest_term_ = -1;

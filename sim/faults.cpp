@@ -3,6 +3,7 @@
 
 #include "failsafe.h"
 #include "loss.h"
+#include "older_copies.h"
 #include "scenes.h"
 #include "world.h"
 
@@ -161,6 +162,9 @@ void Injector::inject() {
   }
   if (kind_ == Kind::failsafe_outage) return inject_failsafe_outage(world_, dice_.next());
   if (kind_ == Kind::lose_etcd) return lose_etcd(world_, dice_);
+  if (kind_ == Kind::older_copies) return restore_older_copies(world_, dice_);
+  if (kind_ == Kind::older_majority) return restore_older_majority(world_, dice_);
+  if (kind_ == Kind::older_voters) return restore_older_voters(world_, dice_);
   if (kind_ >= Kind::freeze_pooler) return poolers();
   if (kind_ <= Kind::freeze_postgres || kind_ == Kind::kill_everything) {
     processes();

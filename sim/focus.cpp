@@ -95,7 +95,7 @@ const std::map<std::string_view, Recipe> kRecipes = {
                   {Kind::cut_members, Kind::cut_members, Kind::isolate_member, Kind::power_loss, Kind::kill_agent, Kind::freeze_agent, Kind::cut_etcd,
                    Kind::slow_watch, Kind::kill_postmaster, Kind::block_incoming},
                   4s, with_two_members}},
-    {"m1", kMixedCluster},
+    {"m1", {SyncMode::quorum, {Kind::scene}, 12s, with_patroni}},
     {"m2", {SyncMode::quorum, kMixedCluster.kinds, 1s, with_patroni}},
     {"m3", {SyncMode::quorum, {Kind::switchover, Kind::cut_members}, 700ms, with_patroni}},
     {"w15", {SyncMode::priority, {Kind::scene}, 4s, calm}},
@@ -164,6 +164,13 @@ const std::map<std::string_view, Recipe> kRecipes = {
     {"d2", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
     {"d5", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
     {"d6", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
+    {"h6", {SyncMode::quorum, {Kind::older_copies}, {},
+            [](Plan& plan, Random& random) {
+              calm(plan, random);
+              plan.misread = 0;  // a member that cannot read its data counts as one that returns later (R8)
+            }}},
+    {"r8", {SyncMode::quorum, {Kind::older_majority}, {}, calm}},
+    {"r9", {SyncMode::quorum, {Kind::older_voters}, {}, calm}},
     {"h2", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
     {"s1", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
     {"y1", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
@@ -283,13 +290,14 @@ const std::vector<Focus>& focuses() {
   static const std::vector<Focus> all = {
       {"w1", 20}, {"w2", 20},  {"w3", 20}, {"w4", 20},  {"w5", 60},  {"w6", 20}, {"w7", 20},  {"w8", 60}, {"w9", 20}, {"w11", 20},
       {"w12", 20}, {"w13", 600}, {"w14", 20}, {"l1", 20}, {"l2", 20}, {"l3", 20}, {"l5", 20}, {"l7", 20}, {"l8", 20}, {"l9", 20}, {"g1", 20},  {"g2", 20}, {"g4", 20}, {"g7", 20}, {"g8", 20},
-      {"h1", 20}, {"h2", 20},  {"h3", 60}, {"h4", 60},  {"y1", 20}, {"y2", 600, false, 279}, {"y3", 200}, {"y4", 20}, {"y6", 60}, {"r1", 20}, {"r2", 20},
+      {"h1", 20}, {"h2", 20},  {"h3", 60}, {"h4", 60},  {"y1", 20}, {"y2", 600, false, 168}, {"y3", 200}, {"y4", 20}, {"y6", 60}, {"r1", 20}, {"r2", 20},
       {"k1", 20}, {"k2", 20},
       {"r3", 20, true}, {"r4", 60, true}, {"s1", 20}, {"l6", 20}, {"d1", 20}, {"d2", 20}, {"d5", 20}, {"d6", 20},
+      {"h6", 20}, {"r8", 20}, {"r9", 20},
       {"c1", 40}, {"c2", 40}, {"c3", 60}, {"c4", 40}, {"c5", 100}, {"c6", 40}, {"c7", 100},
       {"q1", 40}, {"q2", 40}, {"q3", 40}, {"q4", 40}, {"q5", 40}, {"q6", 40}, {"q7", 40},
       {"f1", 20}, {"f2", 20}, {"f3", 20}, {"f4", 20}, {"f5", 20}, {"f6", 20},
-      {"m1", 200}, {"m2", 200}, {"m3", 60}, {"w15", 20},
+      {"m1", 40}, {"m2", 200}, {"m3", 60}, {"w15", 20},
       {"g9", 40}, {"r5", 40, true}, {"r6", 40, true}, {"r7", 20, true},
       {"t1", 60}, {"t2", 60}, {"t3", 20}, {"t4", 20},
   };
@@ -312,6 +320,7 @@ void apply_focus(Plan& plan, Random& random) {
   }
   plan.length = 40s;
   Time at = 2s;
+  if (recipe.mean == Duration{}) return plan.faults.push_back({at, recipe.kinds.front(), random.next()});  // only once
   while (true) {
     at += draw(random, 10ms, recipe.mean * 2);
     if (at > plan.length - 1s) return;

@@ -46,7 +46,30 @@ void lose_etcd(World& world, Random& dice) {
              [&world, seed = dice.next()] { lose_etcd_now(world, seed); }, 15s);
 }
 
+void Operator::discard_kept_writes() {
+  const Time now = world_.events.now();
+  const int leader = world_.leader();
+  if (leader < 0 || !world_.node(leader).pg.is_primary() || now < discarded_at_ + 5s) return;
+  for (int member = 0; member < world_.plan.members; ++member) {
+    const Node& node = world_.node(member);
+    const auto says = [&](const char* text) {
+      return node.shell && node.shell->state().find(text) != std::string::npos;
+    };
+    const bool lost_timeline =
+        world_.checkers.has_entrusted_writes(member) && says("does not match the record in etcd");
+    if (!lost_timeline && !says("has writes that the leader lacks")) continue;
+    if (common_prefix(node.pg.dir.wal, world_.node(leader).pg.dir.wal) == node.pg.dir.wal.size())
+      return world_.checkers.violate("D",
+                                     node.name + " asks for the operator although the leader has all of its WAL (R8)");
+    world_.note("operator: {} is to discard its writes", node.name);
+    world_.checkers.release_writes_of(member);
+    node.shell->request(ha::Request::Kind::reinitialize);
+    discarded_at_ = now;
+  }
+}
+
 void Operator::look() {
+  discard_kept_writes();
   const model::ClusterView& state = world_.etcd.state();
   const Time now = world_.events.now();
   if (state.leader) {

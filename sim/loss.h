@@ -17,14 +17,17 @@ void stop_all_without_etcd(World& world);
 void empty_disk(Node& node, bool record_too);
 
 // Looks now and then, once everything runs again: when nobody leads, and the members ask for a person, it orders the
-// one that has said it has the most to lead.
+// one that has said it has the most to lead. It reinitializes a member that keeps writes which the leader lacks.
 class Operator {
  public:
   explicit Operator(World& world) : world_(world) {}
   void look();
 
  private:
+  void discard_kept_writes();
+
   World& world_;
+  Time discarded_at_{};
   Time stuck_since_{};
 };
 

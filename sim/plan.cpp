@@ -252,6 +252,9 @@ std::string_view to_string(Fault::Kind kind) {
   switch (kind) {
     case Kind::scene: return "scene";
     case Kind::lose_etcd: return "lose_etcd";
+    case Kind::older_copies: return "older_copies";
+    case Kind::older_majority: return "older_majority";
+    case Kind::older_voters: return "older_voters";
     case Kind::etcd_ends_leases: return "etcd_ends_leases";
     case Kind::etcd_full: return "etcd_full";
     case Kind::stay_away: return "stay_away";

@@ -65,6 +65,9 @@ struct Fault {
     kCount,
     scene,  // of the plan's focus (scenes.h); never drawn otherwise
     lose_etcd,         // with every machine down; drawn with dice of its own
+    older_copies,      // during a full stop (older_copies.h); drawn separately
+    older_majority,
+    older_voters,
     etcd_ends_leases,  // these are drawn with dice of their own: all leases end although they were renewed (L7)
     etcd_full,         // the alarm NOSPACE, for a while
     stay_away,         // a member is off for so long that its WAL may be gone; drawn with dice of its own

@@ -436,6 +436,31 @@ class Scene : public SceneBase {
     w.node(voter).pg.dir = {};
   }
 
+  // L stops cleanly. Patroni leads and acknowledges writes, and both other members fail before it has updated `sync`. L returns alone.
+  void m1() {
+    Node& old = w.node(l);
+    if (w.plan.patroni_members.contains(l) || !old.shell || !old.agent.alive()) return;
+    for (const int other : {b, c}) {
+      if (!w.plan.patroni_members.insert(other).second) continue;
+      power_off(other, 200ms);
+      return w.when([this] { return w.leader() == l && w.settled(); }, [this] { m1(); }, 10s);
+    }
+    old.supervised = false;
+    old.shell->request(ha::Request::Kind::shutdown);
+    w.when([this] { return w.leader() >= 0 && w.leader() != l && w.node(w.leader()).pg.is_primary(); },
+           [this] {
+             later(draw(dice, 300ms, 900ms), [this] {
+               power_off(b, 20s);
+               power_off(c, 20s);
+             });
+           },
+           3s);
+    later(ttl + 5s, [&old] {
+      old.supervised = true;
+      if (!old.agent.alive()) old.start_agent();
+    });
+  }
+
   // B moves from Patroni to pgdba, or back.
   void migrate() {
     w.note("{} changes its agent", w.name(b));
@@ -452,7 +477,7 @@ void play_scene(World& world, std::string_view rule, uint64_t dice) {
       {"l3", &Scene::l3}, {"l5", &Scene::l5}, {"h2", &Scene::h2}, {"s1", &Scene::s1}, {"y1", &Scene::y1}, {"y4", &Scene::y4}, {"r2", &Scene::r2}, {"r6", &Scene::r6},
       {"w14", &Scene::w14}, {"l7", &Scene::l7}, {"l8", &Scene::l8}, {"l9", &Scene::l9}, {"d1", &Scene::d1}, {"d2", &Scene::d2}, {"g7", &Scene::g7}, {"g8", &Scene::g8},
       {"q1", &Scene::q1}, {"q2", &Scene::q2}, {"q3", &Scene::q3}, {"q4", &Scene::q4}, {"q5", &Scene::q5}, {"q6", &Scene::q6}, {"q7", &Scene::q7},
-      {"t1", &Scene::t1}, {"t2", &Scene::t2}, {"w15", &Scene::w15}, {"r7", &Scene::r7}, {kPatroniFocus, &Scene::migrate},
+      {"t1", &Scene::t1}, {"t2", &Scene::t2}, {"w15", &Scene::w15}, {"r7", &Scene::r7}, {"m1", &Scene::m1}, {kPatroniFocus, &Scene::migrate},
   };
   if (rule == "d5") return restore_outdated_etcd(world);
   if (rule == "d6") return give_up_forced_leader(world);

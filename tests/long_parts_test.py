@@ -16,15 +16,17 @@ TESTS = pathlib.Path(__file__).resolve().parent
 RUNNER = """import os, sys
 sys.path.insert(0, "tests")
 from runner import main, parts, suites
+shared = "SHARED" in os.environ
 for table in (suites.LONG, suites.PARTS):
     table.clear()
-    table["long-a"] = suites.Suite("test", commands=[suites.Command("a", "sh", "-c", "echo a >> ../ran; . ../a")])
-    table["long-b"] = suites.Suite("test", analyses=[suites.Command("b", "sh", "-c", "echo b >> ../ran; . ../b")], runs_manual=True)
+    table["long-a"] = suites.Suite("test", commands=[suites.Command("a", "sh", "-c", "echo a >> ../ran; . ../a")], random=True, shares_machine=shared)
+    table["long-b"] = suites.Suite("test", analyses=[suites.Command("b", "sh", "-c", "echo b >> ../ran; . ../b")], runs_manual=True, shares_machine=shared)
 suites.SUITES.update(suites.PARTS)
 suites.GROUPS["long"] = list(suites.LONG)
 parts.LIMIT_SECONDS = int(os.environ.get("LIMIT", parts.LIMIT_SECONDS))
 sys.exit(main.main(sys.argv[1:]))
 """
+SHARED = {"SHARED": "1", "JOBS": "2"}
 HANGS = "echo $$ > ../pid.new; mv ../pid.new ../pid; sleep 200"
 
 
@@ -50,7 +52,7 @@ class Clone:
 
     def start(self, argument, **variables):
         self.write("../ran", "")
-        environment = {"PATH": os.environ["PATH"], "XDG_CACHE_HOME": str(self.base / "cache"), **variables}
+        environment = {"PATH": os.environ["PATH"], "XDG_CACHE_HOME": str(self.base / "cache"), "TMPDIR": str(self.base), **variables}
         return subprocess.Popen([sys.executable, "runner.py", argument], cwd=self.root, env=environment, stdout=subprocess.PIPE, text=True)
 
     def run(self, argument="long", code=0, **variables):
@@ -91,54 +93,53 @@ def test_results_depend_on_sources_and_settings_but_not_on_prose(clone):
     assert clone.run() == ""
     clone.write("docs/a.md", "Now run `ls -l`.")
     assert clone.run() == "b"
-    assert clone.run(PGDBA_STRESS_SECONDS="1") == "ab"
+    assert clone.run(PGDBA_SEARCH_FACTOR="2") == "ab"
     clone.write("src/untracked.cpp", "")
     assert clone.status() == {"a": "passed other", "b": "passed other"}
     assert clone.run() == "ab"
 
 
-def test_recorded_results_outlast_the_machine(clone):
-    clone.write("../b", "false")
-    clone.run(code=1)
-    clone.run("long-record")
-    clone.commit()
-    shutil.rmtree(clone.base / "cache")
-    assert clone.status() == {"a": "passed current", "b": "failed current"}
-
-    clone.write("src/a.cpp", "fixed")
-    clone.write("../b", "")
-    clone.commit()
-    clone.run("long-b")
-    clone.run("long-record")
-    assert "2 of 2 parts; 1 updated" in clone.output
-    shutil.rmtree(clone.base / "cache")
-    assert clone.status() == {"a": "passed other", "b": "passed current"}
-    assert "passed: 2 of 2 parts" in clone.output and "passed with the current sources: 1 of 2 parts" in clone.output
-
-    clone.write("../b", "false")
-    assert clone.run(code=1) == "ab", "a recorded result does not skip a part"
-    clone.run("long-record")
-    shutil.rmtree(clone.base / "cache")
-    assert clone.status() == {"a": "passed current", "b": "failed current"}
-
-
-def test_shortened_modified_and_interrupted_runs_are_not_recorded(clone):
-    clone.run("long-a", PGDBA_STRESS_SECONDS="1")
+def test_a_shortened_run_does_not_count_as_a_full_one(clone):
+    clone.run("long-a", PGDBA_SEARCH_FACTOR="0.1")
     assert clone.status()["a"] == "passed other" and "passed: 0 of 2 parts" in clone.output
-    clone.write("../b", "kill -TERM $PPID; sleep 200")
-    clone.run("long-b", code=1)
-    clone.write("src/a.cpp", "uncommitted")
-    clone.run("long-a")
-    assert clone.status() == {"a": "passed current", "b": "unfinished other"}
-    clone.run("long-record")
-    shutil.rmtree(clone.base / "cache")
-    assert clone.status() == {"a": "not run", "b": "not run"}
 
 
-def test_a_damaged_record_is_not_overwritten(clone):
-    clone.write("tests/long-results.jsonl", "<<<<<<< HEAD\n")
-    clone.run("long-record", code=1)
-    assert (clone.root / "tests/long-results.jsonl").read_text() == "<<<<<<< HEAD\n"
+def test_each_run_prints_a_new_seed_which_a_variable_repeats(clone):
+    def seed(**variables):
+        clone.run("long-a", **variables)
+        return re.search(r"PGDBA_SEED=(\d+) make long-a", clone.output)[1]
+    seeds = [seed(), seed(), seed()]
+    assert len(set(seeds)) > 1
+    clone.status()
+    assert f"PGDBA_SEED={seeds[-1]}" in clone.output
+    assert seed(PGDBA_SEED="7") == "7"
+
+
+def test_parts_that_share_the_machine_run_at_the_same_time(clone):
+    clone.write("../a", "touch ../a-runs; until [ -e ../b-runs ]; do sleep 0.1; done; echo output of a; false")
+    clone.write("../b", "touch ../b-runs; until [ -e ../a-runs ]; do sleep 0.1; done")
+    clone.run(code=1, **SHARED)
+    assert "output of a" in clone.output and clone.output.endswith("failed: a\n1 passed, 1 failed\n")
+    assert clone.status() == {"a": "failed current", "b": "passed current"}
+    assert clone.run(code=1, **SHARED) == "a"
+
+
+def test_a_shared_part_whose_process_dies_is_a_failure(clone):
+    clone.write("../a", "kill -KILL $PPID")
+    clone.run(code=1, **SHARED)
+    assert "failed: long-a exited without a result" in clone.output
+    assert clone.status() == {"a": "unfinished current", "b": "passed current"}
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
+def test_shared_parts_stop_with_the_runner(clone, number):
+    clone.write("../b", HANGS)
+    with clone.start("long", **SHARED) as runner:
+        script = clone.hanging_script()
+        runner.send_signal(number)
+        runner.stdout.read()
+    assert runner.returncode != 0 and not [process for process in script if process.alive()]
+    assert clone.status()["b"] == "unfinished current"
 
 
 def test_a_part_does_not_count_if_the_sources_change_while_it_runs(clone):
@@ -173,9 +174,10 @@ def test_a_part_runs_only_once_at_a_time_and_not_after_the_runner_is_killed(clon
     assert clone.status()["b"] == "unfinished current"
 
 
-def test_a_part_that_exceeds_the_time_limit_fails_and_the_next_one_runs(clone):
+@pytest.mark.parametrize("variables", [{}, SHARED], ids=["alone", "shared"])
+def test_a_part_that_exceeds_the_time_limit_fails_and_the_next_one_runs(clone, variables):
     clone.write("../a", HANGS)
-    clone.run(code=1, LIMIT="3")
+    clone.run(code=1, LIMIT="3", **variables)
     assert "failed: long-a was stopped after 0:03" in clone.output and "==== long-b" in clone.output
     assert processes.read(int((clone.base / "pid").read_text())) is None
     assert clone.status()["a"] == "failed current"

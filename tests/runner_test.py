@@ -16,7 +16,7 @@ from runner.frameworks import CTest, Pytest
 from runner.results import Result
 from runner.schedules import Entry, ScheduleError, Schedules
 from runner.session import Session
-from runner.suites import GROUPS, NEWEST_VERSION_SAMPLES, SUITES, Command, Suite
+from runner.suites import GROUPS, LONG_LIMITS, NEWEST_VERSION_SAMPLES, SUITES, Command, Suite
 
 TESTS = pathlib.Path(__file__).resolve().parent
 
@@ -61,6 +61,7 @@ def test_every_schedule_is_run_by_a_make_target():
 def test_every_supported_version_has_a_part_and_its_samples_exist(all_tests):
     table = (TESTS.parent / "src/base/postgres_versions.h").read_text()
     assert sorted(GROUPS["long-versions"]) == [f"long-versions-{major}" for major in re.findall(r'^    \{(\d+), "', table, re.M)]
+    assert sorted({*GROUPS["long-versions"]} & {*GROUPS["long"]}) == [f"long-versions-{major}" for major in (13, 17, 19)]
     for sample in NEWEST_VERSION_SAMPLES:
         assert any(map(Entry("", sample).matches, all_tests)), sample
 
@@ -89,6 +90,11 @@ def test_every_recorded_time_has_a_limit(all_tests):
     for name, entry in limits.items():
         tests = entry.get("test", [])
         assert set([tests] if isinstance(tests, str) else tests) <= functions and (tests or entry["ctest"]), name
+
+
+def test_every_time_limit_belongs_to_one_long_part():
+    for name in (name for path in (TESTS.parent / "bench" / "limits").glob("*.toml") for name in tomllib.loads(path.read_text())):
+        assert sum(name.startswith(tuple(prefixes.split())) for prefixes, _ in LONG_LIMITS) == 1, name
 
 
 def test_most_specific_schedule_entry_decides(tmp_path):

@@ -25,7 +25,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent / "blackbox"))
 import psycopg  # noqa: E402
 
-from harness import processes, wire  # noqa: E402
+from harness import processes, searches, wire  # noqa: E402
 from harness.pooler import Pooler, Postgres, console  # noqa: E402
 from harness.wire import SYNC, Failed, Wire  # noqa: E402
 
@@ -572,7 +572,7 @@ def main():
     parser.add_argument("--load", type=float, default=0.4)
     parser.add_argument("--clients", type=int, default=24)
     parser.add_argument("--workers", type=int, default=2)
-    parser.add_argument("--seed", type=int, default=random.randrange(1 << 32))
+    parser.add_argument("--seed", type=int, default=searches.SEED)
     parser.add_argument("--growth", type=int, default=4096)
     options = parser.parse_args()
     for number in (signal.SIGINT, signal.SIGTERM):  # ends what it has started, also when it runs in the background

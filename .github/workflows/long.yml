@@ -1,4 +1,4 @@
-# The parts of `make long`, one job each.
+# Every part named long-*, one job each: those of `make long`, and those that only `make check-all` includes.
 name: Long tests
 
 on:
@@ -39,3 +39,5 @@ jobs:
     uses: ./.github/workflows/make.yml
     with:
       target: ${{ matrix.target }}
+      search-factor: 4
+      timeout-minutes: 180 # packages, the builds, and the limit of a part: 20 minutes times the factor

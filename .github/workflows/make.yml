@@ -11,6 +11,14 @@ on:
         description: The make target
         type: string
         required: true
+      search-factor:
+        description: Multiplies the length of the random searches
+        type: number
+        default: 1
+      timeout-minutes:
+        description: The time limit of the job
+        type: number
+        default: 90
 
 permissions:
   contents: read
@@ -18,7 +26,7 @@ permissions:
 jobs:
   make:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90 # packages, the build, and up to 40 minutes for a part of `make long`
+    timeout-minutes: ${{ inputs.timeout-minutes }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -65,4 +73,5 @@ jobs:
       - name: make ${{ inputs.target }}
         env:
           TARGET: ${{ inputs.target }}
-        run: docker exec --workdir /pgdba tests make "$TARGET"
+          PGDBA_SEARCH_FACTOR: ${{ inputs.search-factor }}
+        run: docker exec --env PGDBA_SEARCH_FACTOR --workdir /pgdba tests make "$TARGET"

@@ -8,7 +8,8 @@ ARG PGDBA_BINARY=compiled
 
 FROM ${BASE_IMAGE} AS compiled
 RUN apt-get update && apt-get install -y --no-install-recommends g++ cmake ninja-build make libboost-json-dev libssl-dev \
-      libutf8proc-dev libpq-dev libyaml-cpp-dev libcli11-dev libfmt-dev libspdlog-dev libexpected-dev && rm -rf /var/lib/apt/lists/*
+      libutf8proc-dev libpq-dev libyaml-cpp-dev libcli11-dev libfmt-dev libspdlog-dev libexpected-dev libabsl-dev libldap-dev \
+ && rm -rf /var/lib/apt/lists/*
 COPY CMakeLists.txt CMakePresets.json /src/
 COPY cmake /src/cmake
 COPY src /src/src
@@ -37,7 +38,8 @@ RUN groupadd -r -g 999 postgres && useradd -r -u 999 -g postgres -d /var/lib/pos
  && apt-get install -y --no-install-recommends postgresql-$PG_MAJOR ${PG_NEXT:+postgresql-$PG_NEXT} pgbackrest ca-certificates \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /usr/share/doc /usr/share/man /usr/share/locale \
       /usr/lib/postgresql/*/lib/bitcode /usr/lib/postgresql/*/lib/llvmjit* /usr/lib/*/libLLVM* \
- && install -d -o postgres -g postgres -m 0700 /var/lib/postgresql /run/pgdba /backup && install -d -o postgres -g postgres /run/postgresql
+ && install -d -o postgres -g postgres -m 0700 /var/lib/postgresql /run/pgdba /backup /var/lib/pgdba-secrets \
+ && install -d -o postgres -g postgres /run/postgresql
 COPY --from=binary /pgdba /usr/local/bin/pgdba
 COPY deployments/docker/entrypoint.sh /usr/local/bin/entrypoint
 COPY deployments/docker/healthy.sh /usr/local/bin/healthy

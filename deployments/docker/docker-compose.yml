@@ -15,8 +15,15 @@ x-etcd: &etcd
   image: ${ETCD_IMAGE:-quay.io/coreos/etcd:v3.5.16}
   restart: unless-stopped
   logging: *logging
-  networks: [pgdba-net]
+  extra_hosts: ["etcd1:240.0.0.2", "etcd2:240.0.0.3", "etcd3:240.0.0.4"]
+  # Otherwise Linux also answers ARP requests for the peer address that arrive from pgdba-net or from the host.
+  sysctls: {net.ipv4.conf.all.arp_ignore: "2"}
   stop_grace_period: 10s
+  environment:
+    # The nodes enable authentication. This user has no privileges, and lets etcdctl report health and status.
+    ETCDCTL_USER: health:health
+    # The only secret password is random, so an expensive hash would only delay logins.
+    ETCD_BCRYPT_COST: 4
   depends_on:
     check-env: {condition: service_completed_successfully}
   healthcheck:
@@ -87,6 +94,7 @@ services:
     <<: *etcd
     container_name: etcd1
     hostname: etcd1
+    networks: {pgdba-net: {}, etcd-peers: {ipv4_address: 240.0.0.2}}
     volumes: [etcd1-data:/etcd-data]
     command:
       - /usr/local/bin/etcd
@@ -95,7 +103,7 @@ services:
       - --initial-advertise-peer-urls=http://etcd1:2380
       - --data-dir=/etcd-data
       - --listen-client-urls=http://0.0.0.0:2379
-      - --listen-peer-urls=http://0.0.0.0:2380
+      - --listen-peer-urls=http://240.0.0.2:2380
       - --initial-cluster=etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
       - --initial-cluster-token=pgdba-etcd
       - --initial-cluster-state=new
@@ -108,6 +116,7 @@ services:
     <<: *etcd
     container_name: etcd2
     hostname: etcd2
+    networks: {pgdba-net: {}, etcd-peers: {ipv4_address: 240.0.0.3}}
     volumes: [etcd2-data:/etcd-data]
     command:
       - /usr/local/bin/etcd
@@ -116,7 +125,7 @@ services:
       - --initial-advertise-peer-urls=http://etcd2:2380
       - --data-dir=/etcd-data
       - --listen-client-urls=http://0.0.0.0:2379
-      - --listen-peer-urls=http://0.0.0.0:2380
+      - --listen-peer-urls=http://240.0.0.3:2380
       - --initial-cluster=etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
       - --initial-cluster-token=pgdba-etcd
       - --initial-cluster-state=new
@@ -129,6 +138,7 @@ services:
     <<: *etcd
     container_name: etcd3
     hostname: etcd3
+    networks: {pgdba-net: {}, etcd-peers: {ipv4_address: 240.0.0.4}}
     volumes: [etcd3-data:/etcd-data]
     command:
       - /usr/local/bin/etcd
@@ -137,7 +147,7 @@ services:
       - --initial-advertise-peer-urls=http://etcd3:2380
       - --data-dir=/etcd-data
       - --listen-client-urls=http://0.0.0.0:2379
-      - --listen-peer-urls=http://0.0.0.0:2380
+      - --listen-peer-urls=http://240.0.0.4:2380
       - --initial-cluster=etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
       - --initial-cluster-token=pgdba-etcd
       - --initial-cluster-state=new
@@ -161,7 +171,7 @@ services:
     ports:
       - "127.0.0.1:${PG_PRIMARY_PORT:-5432}:5432"
       - "127.0.0.1:${PG_PRIMARY_REST_PORT:-8008}:8008"
-    volumes: [pg-primary-data:/var/lib/postgresql, backup:/backup]
+    volumes: [pg-primary-data:/var/lib/postgresql, backup:/backup, "secrets:/var/lib/pgdba-secrets:ro"]
 
   pg-replica-1:
     <<: *node
@@ -171,7 +181,7 @@ services:
     ports:
       - "127.0.0.1:${PG_REPLICA_1_PORT:-5433}:5432"
       - "127.0.0.1:${PG_REPLICA_1_REST_PORT:-8009}:8008"
-    volumes: [pg-replica-1-data:/var/lib/postgresql, backup:/backup]
+    volumes: [pg-replica-1-data:/var/lib/postgresql, backup:/backup, "secrets:/var/lib/pgdba-secrets:ro"]
 
   pg-replica-2:
     <<: *node
@@ -181,7 +191,7 @@ services:
     ports:
       - "127.0.0.1:${PG_REPLICA_2_PORT:-5434}:5432"
       - "127.0.0.1:${PG_REPLICA_2_REST_PORT:-8010}:8008"
-    volumes: [pg-replica-2-data:/var/lib/postgresql, backup:/backup]
+    volumes: [pg-replica-2-data:/var/lib/postgresql, backup:/backup, "secrets:/var/lib/pgdba-secrets:ro"]
 
   pgbouncer:
     <<: *image
@@ -205,6 +215,7 @@ services:
       MAX_CLIENT_CONN: ${MAX_CLIENT_CONN:-1000}
     ports:
       - "127.0.0.1:${PGBOUNCER_PORT:-6432}:6432"
+    volumes: ["secrets:/var/lib/pgdba-secrets:ro"]
     healthcheck:
       # Tests that a write through 6432 reaches two nodes. After the first success, checks only that a leader is known.
       test: ["CMD", "healthy", "pooler"]
@@ -214,6 +225,7 @@ services:
       retries: 5
 
   # Runs once, before everything else. It fails when .env is invalid, and logs the reason: docker compose logs check-env
+  # The first time, it generates the passwords of etcd and the REST API.
   check-env:
     image: ${PGDBA_IMAGE:-pgdba:latest}
     build:
@@ -226,6 +238,7 @@ services:
     container_name: check-env
     command: [check-env]
     network_mode: none
+    volumes: [secrets:/var/lib/pgdba-secrets]
     environment:
       <<: [*node-environment, *pooler-environment]
 
@@ -293,9 +306,18 @@ networks:
   pgdba-net:
     name: pgdba-net
     driver: bridge
+  # etcd's peer port accepts any change without a password, so it listens only here. The host has no address on this network and no route to it.
+  # The range is reserved, and hides no real network.
+  etcd-peers:
+    driver: bridge
+    internal: true
+    driver_opts: {com.docker.network.bridge.inhibit_ipv4: "true"}
+    ipam:
+      config: [{subnet: 240.0.0.0/24}]
 
 volumes:
   backup:
+  secrets:
   monitor-secret:
   prometheus-data:
   etcd1-data:

@@ -1,6 +1,6 @@
 #!/bin/bash
 # What a container of this image runs: `node` (agent and PostgreSQL), `pooler`, `check-env`, or any other command as it is.
-# Checks what the environment says, writes the configuration to /run/pgdba and becomes pgdba; check-env only checks.
+# Checks what the environment says, writes the configuration to /run/pgdba and becomes pgdba; check-env checks, and generates the secrets.
 set -euo pipefail
 shopt -s inherit_errexit
 
@@ -61,8 +61,65 @@ check_pooler() {
   matches AUTH_USER 'pgdba_pooler|postgres' "pgdba_pooler, or postgres in front of a cluster that Patroni runs"
 }
 
+# A volume. Its passwords do not depend on .env, so that no change there locks a container out.
+secrets=/var/lib/pgdba-secrets
+
+generate_secrets() {
+  local name
+  for name in etcd rest; do
+    [ ! -s $secrets/$name ] || continue
+    od -An -N24 -tx1 /dev/urandom | tr -d ' \n' > $secrets/$name.new
+    sync $secrets/$name.new
+    mv $secrets/$name.new $secrets/$name
+    sync $secrets
+  done
+}
+
+# etcd_post HOST:PORT PATH JSON: prints the response. JSON is not an argument of any process.
+etcd_post() {
+  printf 'POST /v3/auth/%s HTTP/1.0\r\nHost: %s\r\nContent-Length: %s\r\n\r\n%s' "$2" "$1" ${#3} "$3" |
+    timeout 5 bash -c 'exec 3<> "/dev/tcp/${0%:*}/${0##*:}" && cat >&3 && cat <&3' "$1" 2>&1 || true
+}
+
+# Returns when etcd requires a password and accepts that of root. Every step can be repeated, also by several nodes at once.
+# The user health has no privileges; etcdctl in etcd's containers logs in with it.
+protect_etcd() {
+  local root host answer
+  root="{\"name\": \"root\", \"password\": \"$(< $secrets/etcd)\"}"
+  for ((SECONDS = 0; SECONDS < 120; )); do
+    for host in ${ETCD_HOSTS//,/ }; do
+      answer=$(etcd_post "$host" authenticate "$root")
+      case $answer in
+        *'"token"'*) return ;;
+        *'authentication failed'*)
+          refuse "etcd rejects the password in the volume secrets. Restore that volume, or run docker compose down, remove the three volumes of etcd, and start again" ;;
+        *'authentication is not enabled'*)
+          etcd_post "$host" user/add "$root" > /dev/null
+          [[ $(etcd_post "$host" user/add '{"name": "health", "password": "health"}') =~ \"header\"|'already exists' ]] || continue
+          [[ $(etcd_post "$host" user/changepw "$root") == *'"header"'* ]] || continue
+          etcd_post "$host" user/grant '{"user": "root", "role": "root"}' > /dev/null
+          [[ $(etcd_post "$host" enable '{}') != *'"header"'* ]] || return 0 ;;
+      esac
+    done
+    sleep 0.3
+  done
+  printf 'pgdba: could not log in to etcd: %s. See: docker compose logs etcd1\n' "${answer##*$'\n'}" >&2
+  exit 1
+}
+
 node() {
   check_node
+  if [ -s $secrets/etcd ]; then
+    protect_etcd
+    PATRONI_ETCD3_PASSWORD=$(< $secrets/etcd)
+    export PATRONI_ETCD3_USERNAME=root PATRONI_ETCD3_PASSWORD
+    if [ -z "${RESTAPI_USERNAME:-}" ]; then
+      RESTAPI_USERNAME=pgdba RESTAPI_PASSWORD=$(< $secrets/rest)
+      export PGDBA_OPEN_SWITCHOVER=1
+    fi
+  else
+    echo "pgdba: warning: etcd is not protected; mount the volume secrets as deployments/docker/docker-compose.yml does" >&2
+  fi
   if [ -n "${RESTAPI_USERNAME:-}" ]; then export PATRONI_RESTAPI_USERNAME=$RESTAPI_USERNAME PATRONI_RESTAPI_PASSWORD=$RESTAPI_PASSWORD; fi
   NODE_NAME=${NODE_NAME:-$(hostname)} ETCD_HOSTS=${ETCD_HOSTS%,} pgdba container-config patroni.yml > /run/pgdba/patroni.yml
   export PATRONI_SUPERUSER_PASSWORD=$POSTGRES_PASSWORD PATRONI_REPLICATION_PASSWORD=$REPLICATION_PASSWORD
@@ -86,6 +143,10 @@ pooler() {
   check_pooler
   printf '"pgdba_pooler" "%s"\n"postgres" "%s"\n' "$POOLER_PASSWORD" "$POSTGRES_PASSWORD" > /run/pgdba/userlist.txt
   pgdba container-config pooler.ini > /run/pgdba/pooler.ini
+  if [ -s $secrets/etcd ]; then
+    printf 'root:%s\n' "$(< $secrets/etcd)" > /run/pgdba/etcd-login
+    echo 'cluster_dcs_credentials = /run/pgdba/etcd-login' >> /run/pgdba/pooler.ini
+  fi
   unset POSTGRES_PASSWORD REPLICATION_PASSWORD POOLER_PASSWORD
   exec pgdba pooler /run/pgdba/pooler.ini
 }
@@ -94,6 +155,6 @@ umask 077
 rm -rf /run/pgdba/*
 case "${1:-}" in
   node|pooler) "$@" ;;
-  check-env) check_node; check_pooler ;;
+  check-env) check_node; check_pooler; generate_secrets ;;
   *) exec "$@" ;;
 esac

@@ -176,11 +176,8 @@ Task<void> AccessMonitor::ask_candidate(std::string name, std::string api_url) {
   const auto status = co_await node_.ask(std::move(api_url), loop_.after(kSwitchoverCheckTimeout));
   if (!status || !status->pgdba) co_return;
   if (mentions_full_disk(status->pgdba->problems)) obstacles_.try_emplace(name, "its disk is full; see pgdba doctor");
-  const std::optional<bool> login = status->pgdba->agent_login;
-  // Older agents log in with the superuser's password.
-  const std::string password = logins_.password_problem(local_.settings().superuser.user);
-  if (!login && !password.empty()) obstacles_.try_emplace(name, password);
-  if (login && !*login) obstacles_.try_emplace(name, "its PostgreSQL refuses its agent; see pgdba cluster status");
+  if (status->pgdba->agent_login == false)
+    obstacles_.try_emplace(name, "its PostgreSQL refuses its agent; see pgdba cluster status");
 }
 
 // A recovery conflict on a system catalog blocks logins, and also the agent that would have to end the conflict.

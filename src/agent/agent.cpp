@@ -76,11 +76,12 @@ Agent::Agent(Parts parts)
       settings_check_(loop_, *this, local_, client_access_),
       outage_(loop_, local_),
       site_link_(loop_, *this, local_, parts.settings_file, {[this] { wake_.notify(); }, [this] { if (load_passwords()) render_files(); }}),
-      api_(loop_, *this),
+      api_(loop_, *this, client_access_.api_access()),
       site_(loop_, *this, api_, film_, [this] { return local_.server().local_target("pgdba_page"); }) {
   local_.before_fast_stop = [this] { return hooks_.before_stop(); };
   hands_.on_exit = [this](int code) { exit_code_ = code; };
   hands_.on_answer = [this](const ha::Answer& answer) {
+    strict_mode_.answered(answer);
     std::erase_if(orders_.requests, [&](const ha::Request& request) { return request.id == answer.request; });
     if (auto waiting = orders_.answers.find(answer.request); waiting != orders_.answers.end()) waiting->second = answer;
     changed_.notify();
@@ -153,6 +154,7 @@ Task<void> Agent::run_core() {
   net::Job backing_up = loop_.start(backups_.run(), "backups");
   net::Job checking_access = loop_.start(access_.run([this] { return await_overdue_renewal(); }), "access checks");
   net::Job rotating = loop_.start(access_.rotation().run(), "password rotation");
+  net::Job adjusting = loop_.start(strict_mode_.run(), "strict mode");
 
   while (!exit_code_) {
     step();
@@ -172,6 +174,7 @@ Task<void> Agent::run_core() {
   co_await hooks_.finish();
   co_await checking_access.stop();
   co_await rotating.stop();
+  co_await adjusting.stop();
   co_await backing_up.stop();
   co_await looking.stop();
   co_await consenting.stop();

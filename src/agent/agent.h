@@ -35,6 +35,7 @@
 #include "agent/server_registry.h"
 #include "agent/settings_check.h"
 #include "agent/sites/site_api.h"
+#include "agent/strict_mode.h"
 #include "agent/surroundings.h"
 #include "agent/ui/film.h"
 #include "agent/ui/site.h"
@@ -157,6 +158,7 @@ class Agent final : public rest::Node {
   FlowMonitor flow_{settings_.name};
   ProgramUpdates updates_{loop_, *this, local_};
   ServerRegistry registry_{loop_, store_};
+  StrictMode strict_mode_{loop_, *this, store_};
   SiteLink site_link_;
   SiteApi site_api_{loop_, *this, local_, site_link_, store_, prefix_};
   rest::Api api_;

@@ -169,6 +169,7 @@ Task<Result<ha::Answer>> Agent::operate(ha::Request::Kind kind, bool force, Boot
   const uint64_t id = orders_.next_id++;
   orders_.requests.push_back({id, kind, force});
   orders_.answers[id] = std::nullopt;
+  if (kind == ha::Request::Kind::recover) strict_mode_.recovery_requested(id);
   wake_.notify();
   while (!orders_.answers[id] && loop_.now() < deadline)
     co_await changed_.wait_until(std::min(deadline, loop_.after(1s)));

@@ -1,7 +1,7 @@
 // POST /reload with `wait_ms` in its body, which is answered when the reload has taken effect.
 //
 // 200 has `postgres` (whether PostgreSQL has reloaded as well) and `warnings`; 503 is a failure, 504 a timeout, and
-// 400 an invalid `wait_ms`. Patroni and older agents ignore the body and answer 202. Each request waits for a reload
+// 400 an invalid `wait_ms`. Patroni ignores the body and answers 202. Each request waits for a reload
 // that began after it arrived, so concurrent requests cannot confirm each other too early.
 #include <fmt/format.h>
 

@@ -94,6 +94,10 @@ Backups::Backups(net::Loop& loop, rest::Node& node, LocalPg& local)
 
 void Backups::take(const model::ClusterView& view, const dcs::KeyValue& replacement) {
   replacement_ = replacement;
+  std::optional<model::Position> demoted_at;
+  if (view.term && view.term->value.demoted_at != Lsn{})
+    demoted_at = model::Position{.term = 0, .timeline = view.term->value.timeline, .lsn = view.term->value.demoted_at};
+  local_.set_demoted_at(demoted_at);
   if (!view.config || view.config_json == config_) return;
   config_ = view.config_json;
   auto ignored = wire::archive_setting_warnings(config_, view.config->value.postgresql.parameters);
@@ -107,6 +111,7 @@ void Backups::take(const model::ClusterView& view, const dcs::KeyValue& replacem
   settling_ = serving_ = {};
   leading_ = {};
   queue_ = {};
+  wal_disk_ = {};
   overrides_.absent_at.reset();
   behind_ = {loop_.now(), std::nullopt};
   changed_.notify();
@@ -152,6 +157,7 @@ Task<void> Backups::lead() {
   const auto& answers = local_.reading().answers;
   if (!node_.believes_leader() || node_.dynamic().standby_cluster) leading_ = {};
   if (!node_.believes_leader() || node_.dynamic().standby_cluster || !answers || answers->in_recovery) co_return;
+  (void)co_await tend(leading_.record, "record_stanza", true, kSoon);
   const BootTime began = leading_.survey.job ? leading_.survey.job->began : loop_.now();
   auto figures = co_await tend(leading_.survey, "survey", true, kSoon);
   if (!plan_) co_return;
@@ -184,21 +190,33 @@ Task<void> Backups::watch_archiver() {
   if (!local_.reading().answers) queue_ = {};
   if (!plan_ || !local_.reading().answers || loop_.now() < queue_.looked_at + 1s) co_return;
   const std::string stalled = loop_.now() > queue_.next_wal_since + 10s ? queue_.next_wal : "";
-  const std::function<pg::ArchiveQueue()> limit = [layout = local_.settings().layout, plan = *plan_, stalled] {
+  const std::function<pg::ArchiveQueue()> limit = [layout = local_.settings().layout, plan = *plan_, stalled,
+                                                   max_wal_bytes = wal_disk_.max_wal_bytes] {
     if (pg::skip_partial_file(layout, stalled)) log::info("backup", "skipped {}, which no restore needs", stalled);
-    std::error_code unknown;  // the capacity is then the largest number
-    const uint64_t disk = std::filesystem::space(layout.in_data("pg_wal"), unknown).capacity;
-    return pg::limit_archive_queue(layout, wire::archive_queue_limit(plan, disk));
+    std::error_code unknown;  // both sizes are then the largest number
+    const auto disk = std::filesystem::space(layout.in_data("pg_wal"), unknown);
+    return pg::limit_archive_queue(layout, wire::archive_queue_limit(plan, disk.capacity),
+                                   wire::enforces_queue_limit(plan, disk.capacity, disk.available, max_wal_bytes));
   };
+  const char* reason = plan_->most_waiting > 0 ? "unarchived WAL exceeded its limit (--max-unarchived-wal)"
+                                               : "unarchived WAL was about to fill the disk";
   const pg::ArchiveQueue queue = co_await loop_.offload(limit);
+  co_await measure_wal_disk(queue.over_limit);
   queue_.looked_at = loop_.now();
   if (std::exchange(queue_.next_wal, queue.oldest) != queue.oldest || queue.oldest.empty())
     queue_.next_wal_since = queue_.looked_at;
   if (queue.discarded.empty()) co_return;
-  discarded_.text = fmt::format("unarchived WAL exceeded its limit (--max-unarchived-wal), so {} to {} were discarded",
-                                queue.discarded.front(), queue.discarded.back());
+  discarded_.text =
+      fmt::format("{}, so {} to {} were discarded", reason, queue.discarded.front(), queue.discarded.back());
   discarded_.until = loop_.after(kSurveyEach);  // by then the survey reports the gap
   log::error("backup", "{}", discarded_.text);
+}
+
+Task<void> Backups::measure_wal_disk(bool wanted) {
+  const auto measured = co_await tend(wal_disk_.measuring, "wal_disk", wanted, kSoon);
+  if (!measured) co_return;
+  wal_disk_.max_wal_bytes = static_cast<uint64_t>(measured->integer("max_wal_bytes"));
+  wal_disk_.measuring.next = loop_.after(kSoon);
 }
 
 Task<void> Backups::undo_archive_overrides() {
@@ -234,7 +252,9 @@ Task<void> Backups::note_behind() {
   // A nostream member of the primary site has no other source.
   const bool needs_archive =
       pg.on_disk.upstream == model::PgConfig::Upstream::archive && !node_.dynamic().standby_cluster;
-  if (!follows || (node_.dynamic().site.linked && !needs_archive) ||
+  // A server that starts with the archive adopts its newest timeline, and fails if the leader's history lacks that one.
+  const bool recovers = pg.process != model::PgProcess::stopped && (!pg.answers || pg.answers->in_recovery);
+  if (!follows || !recovers || (node_.dynamic().site.linked && !needs_archive) ||
       (pg.answers && !pg.answers->streaming_from.empty()))
     behind_.fed_at = loop_.now();
   const bool behind = loop_.now() > behind_.fed_at + kUnfed;
@@ -322,6 +342,8 @@ JsonValue Backups::standing() const {
                                queue_.next_wal, node_.settings().name));
   if (!leading_.survey.problem.empty())
     return out.set("problem", "the repository cannot be read: " + leading_.survey.problem);
+  if (!leading_.record.problem.empty())
+    return out.set("problem", "could not record the current stanza in the repository: " + leading_.record.problem);
   if (!leading_.backup.problem.empty())
     return out.set("problem", "the scheduled backup failed: " + leading_.backup.problem);
   if (const std::string missing = out.text("missing"); !missing.empty())

@@ -47,6 +47,7 @@ class Backups {
                                             wire::JsonValue order = wire::JsonValue());
   Task<void> lead();
   Task<void> watch_archiver();
+  Task<void> measure_wal_disk(bool wanted);
   Task<void> undo_archive_overrides();
   Task<void> note_behind();
   void review_asked();
@@ -63,13 +64,17 @@ class Backups {
   BootTime ordering_until_{};  // an order of this member may exist that replacement_ does not show yet
   Duty settling_, serving_;
   struct Leading {
-    Duty survey, backup;
+    Duty record, survey, backup;
     wire::JsonValue figures;  // of the last survey that succeeded
   } leading_;
   struct Queue {
     std::string next_wal;  // the oldest file that waits for the archiver
     BootTime next_wal_since{}, looked_at{};
   } queue_;
+  struct WalDisk {
+    Duty measuring;
+    uint64_t max_wal_bytes = 0;  // of the members on this member's disk; 0: not measured yet
+  } wal_disk_;
   struct Overrides {
     Duty undo;
     std::optional<WallTime> absent_at;  // when postgresql.auto.conf last had none

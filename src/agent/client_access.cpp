@@ -61,6 +61,11 @@ bool ClientAccess::update_members(const model::ClusterView& view) {
   return std::exchange(members_, addresses) != addresses;
 }
 
+rest::ApiAccess ClientAccess::api_access() const {
+  const bool container = profile_.remote_commands;
+  return {generated(), container, container && std::getenv("PGDBA_OPEN_SWITCHOVER") != nullptr};
+}
+
 Task<void> ClientAccess::reload_servers() {
   if (!profile_.server_list) co_return;
   const std::function<std::string()> read = [path = node_file_] { return os::read_data_file(path).value_or(""); };
@@ -145,6 +150,7 @@ Task<net::Response> ClientAccess::answer(const net::Request& request, const net:
     co_return std::move(*refusal);
   wire::JsonValue out, poolers = wire::JsonValue::object();
   out.set("generated", generated()).set("has_tls", profile_.tls);
+  out.set("has_password", !node_.settings().restapi.username.empty()).set("container", api_access().container);
   const auto range = co_await store_.range_prefix(prefix_, dcs::Read::linearizable, loop_.after(2s));
   if (range) {
     const std::string pooler_prefix = prefix_ + wire::keys::pooler("");

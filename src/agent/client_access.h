@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "agent/rest/api.h"
 #include "agent/rest/node.h"
 #include "conf/access_rules.h"
 #include "conf/file_profile.h"
@@ -22,6 +23,7 @@ class ClientAccess {
                const std::string& settings_file);
 
   [[nodiscard]] bool generated() const { return profile_.generated; }
+  [[nodiscard]] rest::ApiAccess api_access() const;
 
   // The servers of `pgdba node` are taken from both sources: a pooler outlives the member key of its server, and a
   // server that joins has a member key before node.json lists it.

@@ -58,6 +58,10 @@ std::optional<RecordedScope> scope_in_data(const pg::Layout& layout) {
 
 }  // namespace
 
+std::unique_lock<std::mutex> lock_cluster_record() {
+  return std::unique_lock(record_mutex);
+}
+
 Result<std::optional<model::ClusterRecord>> read_cluster_record(const pg::Layout& layout) {
   auto text = os::read_data_file(path_of(layout));
   if (!text && text.error().code == Errc::not_found) return std::nullopt;

@@ -1,6 +1,7 @@
 // The cluster record on this member's disk, beside the data directory. ha/etcd/disk_recovery.h describes its purpose.
 #pragma once
 
+#include <mutex>
 #include <optional>
 #include <string>
 
@@ -15,6 +16,8 @@ namespace pgdba::agent {
 // modified.
 Result<std::optional<model::ClusterRecord>> read_cluster_record(const pg::Layout& layout);
 Result<void> write_cluster_record(const pg::Layout& layout, const model::ClusterRecord& record);
+// Held while the record is moved away, so that record_scope() cannot write back what it has just read.
+std::unique_lock<std::mutex> lock_cluster_record();
 
 // The cluster that a member's data belongs to. It is stored in the record, whose earlier readers ignore it, and in the
 // data directory, which can be copied without the record.

@@ -12,8 +12,8 @@ namespace pgdba::agent {
 Result<void> generate_config(const std::string& file, const std::string& dsn);
 Result<void> generate_sample_config(const std::string& file);
 
-// Fails if another program holds a listen address. A running member always passes, because scripts and earlier versions
-// of the agent validate its file before a restart.
+// Fails if another program holds a listen address. A running member always passes, because scripts and the
+// online restart validate its file before a restart.
 Result<void> check_listen_ports(const conf::AgentSettings& settings);
 // Fails on invalid values in bootstrap.dcs. A member that has data only warns, because its cluster already exists.
 Result<void> check_bootstrap_config(const conf::AgentSettings& settings);

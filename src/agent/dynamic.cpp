@@ -15,6 +15,7 @@
 #include "pg/config/own_settings.h"
 #include "pg/config/parameter_check.h"
 #include "wire/archive_settings.h"
+#include "wire/background_workers.h"
 #include "wire/config_json.h"
 #include "wire/json_value.h"
 
@@ -91,7 +92,8 @@ Task<Result<std::vector<std::string>>> remove_invalid_parameters(net::Loop& loop
 }
 
 Dynamic::Dynamic(net::Loop& loop, LocalPg& local, ClientAccess& access, const conf::AgentSettings& settings, std::function<void()> render)
-    : loop_(loop), local_(local), access_(access), settings_(settings), render_(std::move(render)), changed_(loop) {}
+    : loop_(loop), local_(local), access_(access), settings_(settings), render_(std::move(render)), changed_(loop),
+      workers_by_default_(!os::exists(local.settings().layout.in_state(wire::kNoWorkersFile))) {}
 
 void Dynamic::set(const model::DynamicConfig& config, std::string json, bool patroni_members) {
   wanted_ = config;
@@ -111,6 +113,10 @@ pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) {
   access_problems_ = access_.apply(json_, inputs);
   warnings.insert(warnings.end(), access_problems_.begin(), access_problems_.end());
   const wire::JsonValue config = wire::parse_json_value(json_).value_or(wire::JsonValue());
+  if (!config[wire::kBackupKey].boolean(wire::kBackgroundWorkersKey, workers_by_default_)) {
+    inputs.parameters["max_worker_processes"] = "0";
+    for (auto& role : inputs.roles) role.second.parameters["max_worker_processes"] = "0";
+  }
   if (inputs.pg_ident.empty() && (settings_.postgresql.pg_ident || config["postgresql"]["pg_ident"].as_list() != nullptr)) {
     // The first configuration that is read from etcd is not a change.
     const bool emptied = inputs_before_check_ && (settings_.postgresql.pg_ident || computed_ != 0) &&

@@ -71,6 +71,7 @@ class Dynamic {
   conf::AgentSettings settings_;
   std::function<void()> render_;
   net::Event changed_;
+  bool workers_by_default_;  // see wire/background_workers.h
   model::DynamicConfig wanted_;
   model::DynamicConfig in_force_;
   StandbySettings standby_;

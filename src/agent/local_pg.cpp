@@ -364,6 +364,7 @@ Task<Result<bool>> LocalPg::start(ha::StartPg wanted) {
   } else if (auto hidden = co_await pg::hide_incomplete_record(server_, reading_.on_disk); !hidden) {
     co_return as_bool(std::move(hidden));
   }
+  if (!wanted.as_primary) co_await archiver_.archive_demoted_wal();
   co_return as_bool(co_await server_.start(wanted.as_primary, loop_.after(server_.settings().start_timeout)));
 }
 

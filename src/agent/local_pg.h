@@ -79,6 +79,7 @@ class LocalPg {
   [[nodiscard]] const pg::Progress& progress() const { return progress_; }  // of the running job
   [[nodiscard]] const pg::Install& install() const { return server_.install(); }
   [[nodiscard]] const pg::Archiver::Standing& unarchived() const { return archiver_.standing(); }
+  void set_demoted_at(std::optional<model::Position> end) { archiver_.set_demoted_at(end); }
   [[nodiscard]] const pg::Settings& settings() const { return server_.settings(); }
   [[nodiscard]] pg::Server& server() { return server_; }
 

@@ -13,6 +13,7 @@
 #include "pg/server/processes.h"
 #include "wire/config_json.h"
 #include "wire/keys.h"
+#include "wire/strict_default.h"
 #include "wire/upgrade_json.h"
 
 namespace pgdba::agent {
@@ -84,6 +85,7 @@ Task<Result<void>> try_to_leave(const Replacing& at) {
   std::function<Result<void>()> replace = [layout = at.layout, id = order.text("id"),
                                            leads = source == at.member]() -> Result<void> {
     if (pg::living_postmaster(layout)) return fail(Errc::unavailable, "waiting until PostgreSQL has stopped");
+    const auto lock = lock_cluster_record();
     return pg::replace_data(layout, id, leads);
   };
   if (auto replaced = co_await at.loop.offload(replace); !replaced) co_return replaced;
@@ -134,7 +136,7 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
   order.set("id", id)
       .set("source", node.settings().name)
       .set("pending", JsonValue::List(pending.begin(), pending.end()))
-      .set("config", config->json);
+      .set("config", wire::suspend_strict_default(config->json));
   const std::string key(kReplacementKey);
   dcs::Txn txn({dcs::Compare::mod_is(key, before.mod),
                 dcs::Compare::mod_is(std::string(wire::keys::config), cluster->config->mod)},

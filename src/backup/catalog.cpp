@@ -4,7 +4,8 @@
 
 #include <algorithm>
 
-#include "backup/stanza_choice.h"
+#include "backup/current_stanza.h"
+#include "backup/recovery_target.h"
 #include "base/lsn.h"
 #include "base/text.h"
 
@@ -13,6 +14,11 @@ namespace pgdba::backup {
 namespace {
 
 using wire::JsonValue;
+
+struct StanzaContent {
+  Stanza stanza;
+  Archive archive;
+};
 
 Result<Stanza> ask_stanza(Runner& runner, const Repository& repository) {
   const auto said = ask_pgbackrest(runner, repository, {"--output=json", "info"});
@@ -46,7 +52,7 @@ Result<StanzaContent> read_stanza(Runner& runner, const Repository& repository) 
   });
 }
 
-// An interrupted `backup enable` leaves a stanza with only its info files, and possibly with a key that nobody has.
+// An interrupted command can leave a stanza with only its info files, and possibly with another key.
 bool is_unused_stanza(Runner& runner, const Repository& repository, const std::string& stanza) {
   const auto has_only_info_files = [&](const std::string& kind) {
     const auto names = list_repository(runner, repository, kind + "/" + stanza);
@@ -57,34 +63,19 @@ bool is_unused_stanza(Runner& runner, const Repository& repository, const std::s
   return has_only_info_files("backup") && has_only_info_files("archive");
 }
 
-// Fails if a used stanza cannot be read, because it may be the newest.
-Result<std::vector<StanzaContent>> read_stanzas(Runner& runner, Repository repository,
-                                                const std::vector<std::string>& names,
-                                                std::vector<std::string>& unused) {
-  std::vector<StanzaContent> stanzas;
-  std::optional<Error> first_error;
-  std::string choices;
-  for (const std::string& name : names) {
-    repository.plan.stanza = name;
-    auto content = read_stanza(runner, repository);
-    const bool wrong_key = !content && content.error().code == Errc::denied;
-    if (content) {
-      choices += "\n  " + describe(*content);
-      stanzas.push_back(std::move(*content));
-    } else if (wrong_key && is_unused_stanza(runner, repository, name)) {
-      unused.push_back(name);
-    } else {
-      choices += fmt::format("\n  {} ({})", name, wrong_key ? "needs another key" : "unreadable");
-      if (!first_error) first_error = content.error();
-    }
-  }
-  if (!first_error) return stanzas;
-  if (names.size() > unused.size() + 1) first_error->text += ". Use --stanza to select one of these:" + choices;
-  return tl::unexpected(*first_error);
+// "shop-a1b2c3d4 (PostgreSQL 17, backups from … to …)"
+std::string describe_stanza(Runner& runner, Repository repository, const std::string& name) {
+  repository.plan.stanza = name;
+  const auto stanza = ask_stanza(runner, repository);
+  if (!stanza)
+    return fmt::format("{} ({})", name, stanza.error().code == Errc::denied ? "needs another key" : "unreadable");
+  if (stanza->backups.empty()) return fmt::format("{} (PostgreSQL {}, no backup)", name, stanza->postgres);
+  return fmt::format("{} (PostgreSQL {}, backups from {} to {})", name, stanza->postgres,
+                     format_here(stanza->backups.front().stop), format_here(stanza->backups.back().stop));
 }
 
 // `selection` explains the choice if there was one.
-Result<StanzaContent> find_stanza(Runner& runner, const Repository& repository, const std::string& cluster,
+Result<StanzaContent> find_stanza(Runner& runner, Repository repository, const std::string& cluster,
                                   std::string& selection) {
   if (auto ours = check_not_wal_g(runner, repository); !ours) return tl::unexpected(ours.error());
   const auto all = list_repository(runner, repository, "backup");
@@ -96,39 +87,35 @@ Result<StanzaContent> find_stanza(Runner& runner, const Repository& repository, 
   if (several || (names.empty() && !all->empty()))
     return fail(Errc::denied,
                 fmt::format("{} has backups of {}; select one with --stanza", repository.plan.repo, join(*all, ", ")));
-  std::vector<std::string> unused;
-  auto read = read_stanzas(runner, repository, names, unused);
-  if (!read) return tl::unexpected(read.error());
-  std::vector<StanzaContent>& stanzas = *read;
-  if (std::ranges::all_of(stanzas, [](const StanzaContent& each) { return each.stanza.backups.empty(); }))
-    return fail(Errc::denied, repository.plan.repo + " has no backup");
-  const std::optional<size_t> chosen = newest_stanza(stanzas);
+  std::vector<std::string> used, notes;
+  for (const std::string& name : names) {
+    if (is_unused_stanza(runner, repository, name)) {
+      notes.push_back(fmt::format("ignoring stanza {}, which has no backup and no WAL", name));
+    } else {
+      used.push_back(name);
+    }
+  }
+  if (used.empty()) return fail(Errc::denied, repository.plan.repo + " has no backup");
+  const auto current = used.size() == 1 ? std::optional(used.front()) : read_current_stanza(runner, repository, used);
+  if (!current) return tl::unexpected(current.error());
   std::string others;
-  for (size_t i = 0; i < stanzas.size(); ++i) others += i == chosen ? "" : "\n  " + describe(stanzas[i]);
-  if (!chosen)
-    return fail(Errc::denied,
-                "could not determine the current stanza from the backups and the modification times, which a copy of "
-                "the repository can change. Select one with --stanza:" +
-                    others);
-  const size_t newest = *chosen;
-  if (stanzas[newest].stanza.backups.empty())
-    return fail(Errc::denied,
-                fmt::format("the newest WAL is in stanza {}, which cannot be restored. To restore older data, "
-                            "select one of these with --stanza:{}",
-                            describe(stanzas[newest]), others));
+  for (const std::string& name : used)
+    others += name == *current ? "" : "\n  " + describe_stanza(runner, repository, name);
+  if (!*current)
+    return fail(Errc::denied, fmt::format("{} does not record which stanza is current. Select one with --stanza:{}",
+                                          repository.plan.repo, others));
+  repository.plan.stanza = **current;
+  auto content = read_stanza(runner, repository);
+  if (content && content->stanza.backups.empty())
+    content = fail(Errc::denied, fmt::format("the current stanza, {}, has no backup", **current));
+  if (!content && !others.empty()) content.error().text += ". --stanza selects an earlier one:" + others;
   if (!others.empty())
-    selection =
-        fmt::format("using the newest stanza, {}. --stanza selects another one:{}", describe(stanzas[newest]), others);
-  if (newest != stanza_with_newest_backup(stanzas))
-    selection += "\nAnother stanza has a later backup. The choice relies on the modification times of the WAL files.";
+    notes.push_back(fmt::format("using the current stanza, {}. --stanza selects another one:{}", **current, others));
   // An adopted stanza is not named after its cluster, unlike those that follow it.
-  if (names.size() < all->size() && stanzas[newest].stanza.name == cluster)
-    selection += fmt::format("{}The cluster may have continued in another stanza; the repository has {}",
-                             selection.empty() ? "" : "\n", join(*all, ", "));
-  for (const std::string& name : unused)
-    selection +=
-        fmt::format("{}ignoring stanza {}, which has no backup and no WAL", selection.empty() ? "" : "\n", name);
-  return std::move(stanzas[newest]);
+  if (names.size() < all->size() && **current == cluster)
+    notes.push_back("The cluster may have continued in another stanza; the repository has " + join(*all, ", "));
+  selection = join(notes, "\n");
+  return content;
 }
 
 JsonValue::List items_of(const JsonValue& json) {
@@ -144,6 +131,10 @@ WallTime time_in(const JsonValue& json, const char* name) {
 }
 
 }  // namespace
+
+std::string archive_directory(const Stanza& stanza) {
+  return fmt::format("archive/{}/{}", stanza.name, stanza.archive_id);
+}
 
 Result<std::vector<std::string>> list_repository(Runner& runner, Repository repository, const std::string& directory) {
   repository.plan.stanza.clear();

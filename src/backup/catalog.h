@@ -27,10 +27,11 @@ struct Catalog {
 };
 
 // Uses the plan's stanza. Without one, uses the cluster named `cluster` or the only cluster; if several clusters have
-// had this name, the one with the newest WAL. denied: there is no match, or no unique one. `primary_timeline`: see
-// drop_foreign_timelines().
+// had this name, the one that is recorded as current. denied: there is no match, or no unique one. `primary_timeline`:
+// see drop_foreign_timelines().
 Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::string& cluster = {},
                             uint32_t primary_timeline = 0);
+std::string archive_directory(const Stanza& stanza);  // in the repository
 Result<std::vector<std::string>> list_repository(Runner& runner, Repository repository, const std::string& directory);
 // denied with the way to go if WAL-G has written there.
 Result<void> check_not_wal_g(Runner& runner, const Repository& repository);

@@ -156,6 +156,8 @@ int job_main() {
                                  {"origin", origin_job},
                                  {"clone_origin", clone_origin_job},
                                  {"uri_style", uri_style_job},
+                                 {"wal_disk", wal_disk_job},
+                                 {"record_stanza", record_stanza_job},
                                  {"undo_overrides", undo_overrides_job}};
   return run_job(kJobs);
 }

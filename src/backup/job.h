@@ -67,15 +67,18 @@ Answer survey_job(Job& job);  // the figures of `status`
 // job_archive.cpp
 // Of the leader: the repository has all WAL until now. The result's `xid` is a transaction that committed in it.
 Answer flush_job(Job& job);
+Answer record_stanza_job(Job& job);   // of the leader: see current_stanza.h
 Answer undo_overrides_job(Job& job);  // resets archive settings of ALTER SYSTEM, and archives again what they diverted
 void wait_for_archive_command(Job& job, const std::string& stanza);  // until the server uses it, at most 10 s
 // Of the leader: the catalog, after history files that it lacked were archived. If PostgreSQL considers a segment
 // archived that the repository does not have, the last span reports it as missing.
 Result<Catalog> verify_archive(Job& job, const Repository& repository);
 
+// job_wal_disk.cpp
+Result<void> publish_wal_disk(const Job& job);  // for wal_disk_job() on the other members
+Answer wal_disk_job(Job& job);  // `max_wal_bytes`: the sum of max_wal_size over the members on this member's disk
+
 // job_drill.cpp
-// Only for the command line of an earlier release, which sends a `word` and has it looked up in this relation.
-inline constexpr const char* kDrillTable = "public.pgdba_backup_drill";
 Answer drill_job(Job& job);
 Answer drilled_job(Job& job);  // notes how it ended
 

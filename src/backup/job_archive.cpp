@@ -6,8 +6,8 @@
 #include <csignal>
 #include <thread>
 
+#include "backup/current_stanza.h"
 #include "backup/job.h"
-#include "backup/stanza_choice.h"
 #include "base/text.h"
 #include "pg/archive/archive_queue.h"
 #include "pg/server/processes.h"
@@ -76,14 +76,19 @@ void wait_for_earlier_timelines(Job& job, const Repository& repository, const st
   }
 }
 
+std::string why_still_queued(Job& job, const std::string& segment) {
+  const auto failure = job.ask(job.socket(), pg::kFailingSegmentQuery, 2s);
+  if (!failure || failure->empty()) return fmt::format("WAL archiving is falling behind: {} is still queued", segment);
+  return fmt::format("archive_command fails for {}", failure->text(0, "last_failed_wal").value_or(""));
+}
+
 Result<void> wait_until_archived(Job& job, const Repository& repository, const std::string& segment) {
   net::Loop& loop = job.runner.loop();
   const BootTime deadline = loop.after(kArchiving);
   std::optional<Catalog> catalog;
   for (std::optional<BootTime> give_up;; std::this_thread::sleep_for(500ms)) {
     for (; is_queued(job, segment); std::this_thread::sleep_for(20ms)) {
-      if (loop.now() >= deadline)
-        return fail(Errc::timeout, fmt::format("WAL archiving is falling behind: {} is still queued", segment));
+      if (loop.now() >= deadline) return fail(Errc::timeout, why_still_queued(job, segment));
     }
     if (!catalog) {
       auto read = ask_catalog(job.runner, repository);
@@ -142,15 +147,18 @@ Result<Catalog> verify_archive(Job& job, const Repository& repository) {
   return catalog;
 }
 
+Answer record_stanza_job(Job& job) {
+  const auto turn = job.turn("stanza update", kQuestion);
+  if (!turn) return tl::unexpected(turn.error());
+  return answer_of(
+      job.repository().and_then([&](const Repository& own) { return record_current_stanza(job.runner, own); }));
+}
+
 Answer flush_job(Job& job) {
   const auto repository = job.repository();
   if (!repository) return tl::unexpected(repository.error());
   // A commit after the recovery target, by which a recovery to a time detects that it has arrived.
-  std::string sql = wire::probe_transaction(wire::kProbeWrite, "SELECT txid_current() AS xid");
-  // A view, because publications do not include views.
-  if (const std::string word = job.order.text("word"); !word.empty())
-    sql = fmt::format("CREATE OR REPLACE VIEW {} AS SELECT {}::text AS word; COMMIT; {}", kDrillTable,
-                      net::quote_literal(word), sql);
+  const std::string sql = wire::probe_transaction(wire::kProbeWrite, "SELECT txid_current() AS xid");
   const auto commit = job.ask(job.socket(), sql);
   if (!commit) return fail(Errc::unavailable, commit.error().text);
   const auto file = job.ask(job.socket(), "SELECT pg_walfile_name(pg_switch_wal()) AS name");

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "backup/job.h"
+#include "backup/label_zone.h"
 #include "base/text.h"
 #include "net/certificates.h"
 
@@ -103,7 +104,11 @@ Result<void> copy_from(Job& job, const Repository& repository, const std::string
   // After a manual restore, a clone marker in the backup would make the agent treat the data as a clone.
   arguments.insert(arguments.end(),
                    {"--exclude=pgdba.novote", "--no-expire-auto", "--log-level-console=detail", "backup"});
-  const auto copied = pgbackrest(job.runner, repository, arguments, kLongWork, say_percent(say, "copied"));
+  // The catalog would lack the label of an interrupted backup.
+  const auto labels = list_repository(job.runner, repository, "backup/" + repository.plan.stanza);
+  if (!labels) return tl::unexpected(labels.error());
+  const auto copied = pgbackrest(job.runner, repository, arguments, kLongWork, say_percent(say, "copied"),
+                                 label_time_zone(*labels, job.runner.loop().wall_now()));
   auto catalog = copied.and_then([&](const std::string&) { return ask_catalog(job.runner, repository); });
   if (!catalog) return tl::unexpected(catalog.error());
   run.catalog = std::move(*catalog);
@@ -164,6 +169,7 @@ Answer backup_job(Job& job) {
   auto before = ask_catalog(job.runner, *repository);
   if (!before) return tl::unexpected(before.error());
   if (auto written = write_passfile(job, *repository); !written) return tl::unexpected(written.error());
+  const Answer recorded = record_stanza_job(job);
   wait_for_archive_command(job, repository->plan.stanza);
   const auto recent = [now = job.runner.loop().wall_now()](const Backup& b) {
     return b.type == "full" && now - b.start < kFullEach;
@@ -178,6 +184,9 @@ Answer backup_job(Job& job) {
   }
   if (done) done = expire_backups(job, *repository, run.catalog);
   if (!done) return tl::unexpected(done.error());
+  if (!recorded)
+    return fail(Errc::invalid, "the backup is complete, but its stanza could not be recorded as the current one: " +
+                                   recorded.error().text);
   return ask_catalog(job.runner, *repository).map([&](const Catalog& after) -> wire::JsonValue {
     return json_of(after).set("read_from", run.source).set("damage", run.damage);
   });

@@ -104,56 +104,44 @@ class ContentChecks {
   std::vector<std::string> not_run_;
 };
 
-// Returns whether the order names a commit to look for.
-Result<bool> find_latest_commit(const Job& job, PrivateServer& server) {
-  std::string sql;
-  if (const auto xid = job.order["xid"].as_integer()) {
-    sql = fmt::format(
-        "SELECT 1 WHERE CASE WHEN {0} < txid_snapshot_xmax(txid_current_snapshot()) THEN txid_status({0}) = "
-        "'committed' END",
-        *xid);
-  } else if (const std::string word = job.order.text("word"); !word.empty()) {
-    sql = fmt::format("SELECT word FROM {} WHERE word = {}", kDrillTable, net::quote_literal(word));
-  } else {
-    return false;
-  }
-  const auto rows = server.ask(sql);
-  if (!rows && !contains_any(rows.error().text, {"SQLSTATE 42P01"}))
+Result<void> find_latest_commit(const Job& job, PrivateServer& server) {
+  const auto rows = server.ask(
+      fmt::format("SELECT 1 WHERE CASE WHEN {0} < txid_snapshot_xmax(txid_current_snapshot()) THEN txid_status({0}) = "
+                  "'committed' END",
+                  job.order.integer("xid")));
+  if (!rows)
     return fail(Errc::denied, "could not look for the latest commit in the restored data: " + rows.error().text);
-  if (!rows || rows->empty())
+  if (rows->empty())
     return fail(Errc::invalid, "the restored data lacks the latest archived commit: WAL is missing or damaged");
   say("the restored data contains the latest archived commit");
-  return true;
+  return {};
 }
 
-// Returns whether the latest commit was verified.
-Result<bool> look_inside(Job& job, const std::string& data) {
+Result<void> look_inside(Job& job, const std::string& data) {
   PrivateServer server(job.runner, job.member.text("bin_dir"), data, job.layout.in_run("d"),
                        job.login("superuser").user);
   if (const auto live = job.ask(job.socket(), "SHOW shared_preload_libraries", 5s))
     server.also_preload(std::string(live->text(0, 0).value_or("")));
-  // A tablespace that this cluster has dropped can still be in use by a restored copy.
-  if (auto done = protect_tablespaces(data); !done) return tl::unexpected(done.error());
-  if (auto started = with_tablespaces_protected(data, {}, [&] { return server.start(kLongWork); }); !started) {
-    if (started.error().text.starts_with("a tablespace was created"))
-      return fail(Errc::denied,
-                  "a tablespace was created after the backup, and the test would overwrite the files at its "
-                  "location; run pgdba backup first");
+  if (auto started = server.start(kLongWork); !started) {
+    if (const auto location = refused_tablespace(server))
+      return fail(Errc::denied, fmt::format("a tablespace was created after the backup, and the test would overwrite "
+                                            "its files in {}; run pgdba backup first",
+                                            *location));
     if (!server.was_launched() || started.error().text.find(kNoSpace) != std::string::npos)
       return fail(Errc::denied, "could not run the test on this member: " + started.error().text);
     return drill_failed("the restored server did not start", started.error());
   }
+  unprotect_tablespaces(data);
   if (!server.preload_error().empty()) say("shared_preload_libraries are not loaded: " + server.preload_error());
   say("the restored server started and replayed the archived WAL");
   if (auto done = remove_dropped_tablespaces(server, data); !done) return tl::unexpected(done.error());
-  auto verified = find_latest_commit(job, server);
-  if (!verified) return verified;
+  if (auto found = find_latest_commit(job, server); !found) return found;
   ContentChecks checks(job, server);
   auto good = checks.read_tables();
   if (good) good = checks.check_indexes();
   if (good) good = checks.check_pages(data);
   if (good) good = checks.all_ran();
-  return good.map([&] { return *verified; });
+  return good;
 }
 
 }  // namespace
@@ -181,27 +169,15 @@ Answer drill_job(Job& job) {
     return drill_failed("could not restore the backup", done.error());
   }
   say(fmt::format("{} is restored on {}", newest.label, job.member.text("name")));
-  if (const auto later = later_tablespaces(order.data_dir, {job.layout.data_dir}); !later.empty())
-    return fail(Errc::denied, fmt::format("a tablespace was created after the backup, and the test would overwrite its "
-                                          "files in {}; run pgdba backup first",
-                                          join(later, ", ")));
   // PostgreSQL's own search for the latest timeline ends at a number that was reserved but not used.
   if (const auto stop = prepare_recovery(job.runner, *repository, order, say); !stop)
     return drill_failed("could not read the archived WAL", stop.error());
-  const auto verified = look_inside(job, order.data_dir);
-  if (!verified) return tl::unexpected(verified.error());
-  return wire::JsonValue().set("label", newest.label).set("bytes", newest.size).set("commit_verified", *verified);
+  if (const auto intact = look_inside(job, order.data_dir); !intact) return tl::unexpected(intact.error());
+  // The command line of 1.0.0 reads commit_verified.
+  return wire::JsonValue().set("label", newest.label).set("bytes", newest.size).set("commit_verified", true);
 }
 
 Answer drilled_job(Job& job) {
-  if (job.member.boolean("leads")) {
-    // An earlier release created a table. Even DROP IF EXISTS would fire event triggers, so look first.
-    const auto left = job.ask(
-        job.socket(), fmt::format("SELECT relkind FROM pg_class WHERE oid = to_regclass('{}')", kDrillTable), 10s);
-    if (left && !left->empty())
-      (void)job.ask(job.socket(),
-                    fmt::format("DROP {} {}", left->text(0, "relkind") == "v" ? "VIEW" : "TABLE", kDrillTable), 10s);
-  }
   if (job.order["ok"].is_null()) return wire::JsonValue::object();
   wire::JsonValue result;
   result.set("at", wire::epoch_seconds(job.runner.loop().wall_now())).set("ok", job.order.boolean("ok"));

@@ -11,6 +11,7 @@
 #include "backup/job.h"
 #include "backup/private_server.h"
 #include "backup/restore.h"
+#include "backup/tablespace_guard.h"
 #include "base/lsn.h"
 #include "os/durable.h"
 #include "pg/datadir/replacement.h"
@@ -120,6 +121,7 @@ Result<void> clone_origin(Job& job, const pg::HostPort& address) {
   if (done && !os::list_folder(order.data_dir + "/pg_tblspc").empty())
     return fail(Errc::denied, "the backup has tablespaces");
   if (done) done = catch_up(job, *repository, *leader, order.data_dir);
+  unprotect_tablespaces(order.data_dir);
   if (done) done = pg::remove_history_stubs(pg::Layout::beside(order.data_dir));
   if (done) done = os::write_atomic(pg::Layout::beside(order.data_dir).auto_conf(), leader->altered);
   if (done) done = make_ownerless(order.data_dir);

@@ -87,7 +87,7 @@ Answer stage_job(Job& job) {
                      job.layout.in_run("r"),
                      {job.login("superuser"), job.login("replication"), job.login("rewind")},
                      keep_service_roles(job) + read_password_statements(job, {}).value_or(kRevertedPasswordsQuery),
-                     {job.layout.data_dir},
+                     {},
                      job.layout.postgresql_conf()};
   const auto restored = restore_server(job.runner, *repository, order, home, say);
   if (!restored) return tl::unexpected(restored.error());
@@ -104,6 +104,7 @@ Answer stage_job(Job& job) {
   if (restored->last_transaction) out.set("last_transaction", format_utc(*restored->last_transaction));
   out.set("warnings", wire::JsonValue::List(restored->warnings.begin(), restored->warnings.end()));
   out.set("complete", restored->complete).set("password_digest", passwords);
+  out.set("has_libraries", restored->has_libraries);
   return out.set("id", id).set("parameters", restored->parameters).set("history", restored->history);
 }
 

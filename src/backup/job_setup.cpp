@@ -151,7 +151,7 @@ Answer settle_job(Job& job) {
   auto repository = job.repository();
   if (!repository) return tl::unexpected(repository.error());
   repository->work = job.work();
-  return answer_of(keep_repository(*repository));
+  return answer_of(keep_repository(*repository).and_then([&] { return publish_wal_disk(job); }));
 }
 
 }  // namespace pgdba::backup

@@ -91,6 +91,7 @@ std::vector<std::string> PrivateServer::command(const Settings& more) const {
       {"log_line_prefix", "%m [%p] %e "},
       {"log_statement", "none"},
       {"log_min_messages", "warning"},
+      {"log_error_verbosity", "default"},
       {"lc_messages", "C"},
       {"log_timezone", "UTC"},
       {"timezone", "UTC"},
@@ -117,6 +118,7 @@ Result<void> PrivateServer::launch(const Settings& more) {
   const Preloaded preloaded =
       preloaded_libraries(configuration + "\n" + os::read_file(layout.auto_conf()).value_or(""), more_libraries_);
   if (auto written = os::write_atomic(socket_dir_ + "/conf", preloaded.settings); !written) return written;
+  has_libraries_ = !preloaded.libraries.empty();
   Settings settings = control_file_settings(*control);
   // Recovery needs an entry for each replication origin, and subscriptions may have been added after the backup.
   const std::string origins = pg_has(pg::data_dir_major(data_dir_), PgFeature::max_active_replication_origins)
@@ -128,9 +130,10 @@ Result<void> PrivateServer::launch(const Settings& more) {
   // A hot standby needs as many worker slots as its primary had, so the libraries' workers could not be kept out.
   const bool hot_standby = std::ranges::count(more, Settings::value_type("hot_standby", "on")) > 0;
   if (preloaded.libraries.empty() || hot_standby) return spawn(settings);
+  // Also if the libraries are left out: pg_control records the value, and a standby cannot start with a lower one.
+  settings.emplace_back("max_worker_processes", "0");
   Settings with_libraries = settings;
-  with_libraries.insert(with_libraries.end(),
-                        {{"shared_preload_libraries", preloaded.libraries}, {"max_worker_processes", "0"}});
+  with_libraries.emplace_back("shared_preload_libraries", preloaded.libraries);
   auto spawned = spawn(with_libraries);
   if (spawned || spawned.error().code == Errc::timeout) return spawned;
   preload_error_ = spawned.error().text;

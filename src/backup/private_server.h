@@ -44,6 +44,7 @@ class PrivateServer {
 
   // The time of the last replayed transaction according to the log; nullopt if there was none.
   [[nodiscard]] std::optional<WallTime> last_transaction() const;
+  [[nodiscard]] bool has_libraries() const { return has_libraries_; }  // configured, even if they were left out
   // Why the libraries were left out; empty if they were not.
   [[nodiscard]] const std::string& preload_error() const { return preload_error_; }
   // False after a failed start(): PostgreSQL rejected its settings or lacked resources, and did not read the data.
@@ -63,7 +64,7 @@ class PrivateServer {
   std::string bin_dir_, data_dir_, socket_dir_, superuser_;
   std::string more_libraries_, preload_error_;
   std::string database_ = "postgres";
-  bool launched_ = false;
+  bool launched_ = false, has_libraries_ = false;
   std::unique_ptr<net::Process> process_;
 };
 

@@ -23,13 +23,15 @@ Result<void> fetch_segment(Runner& runner, const Repository& repository, const s
   return fail(Errc::invalid, fmt::format("the WAL can only be read until segment {}: {}", name, done.error().text));
 }
 
-Result<StopSearch> search_archive(Runner& runner, const Repository& repository, const RestoreOrder& order,
-                                  const WalRoute& route, uint64_t consistent, const Say& say) {
+// Calls `search` with a function that provides the segments of the archive.
+template <class Search>
+auto search_archive(Runner& runner, const Repository& repository, const RestoreOrder& order, std::string_view subject,
+                    const Say& say, const Search& search) -> decltype(search(FetchSegment())) {
   const std::string path = order.data_dir + "/pg_wal/pgdba_search";
   BootTime next_report = runner.loop().after(kSearchProgress);
-  auto found = find_stop(route, order.target, consistent, [&](const std::string& name) {
+  auto found = search([&](const std::string& name) {
     if (runner.loop().now() >= next_report) {
-      say("searching for the recovery target in " + name);
+      say(fmt::format("searching for {} in {}", subject, name));
       next_report = runner.loop().after(kSearchProgress);
     }
     return fetch_segment(runner, repository, order.data_dir, name, path).map([&] { return std::string(path); });
@@ -121,7 +123,9 @@ Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& reposito
   if (route.files.empty())
     return fail(Errc::invalid, fmt::format("the archive lacks the WAL that follows backup {}", order.label));
 
-  const auto found = search_archive(runner, repository, order, route, backup->lsn_stop, say);
+  const auto found = search_archive(
+      runner, repository, order, "the recovery target", say,
+      [&](const FetchSegment& fetch) { return find_stop(route, order.target, backup->lsn_stop, fetch); });
   if (!found) return tl::unexpected(found.error());
   if (!found->reached) {
     const auto warning = check_end_of_route(order, *backup, route);
@@ -138,8 +142,9 @@ Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& reposito
     if (auto provided = same ? Result<void>() : provide_history(order.data_dir, route, timeline); !provided)
       return tl::unexpected(provided.error());
     out.end = last->end;
-    // `latest` also includes what is archived during the replay.
-    out.exact = order.target.kind != RecoveryTarget::Kind::latest || timeline != route.timeline;
+    // `latest` also includes what is archived during the replay, unless all WAL must be checked for tablespaces first.
+    out.exact =
+        order.target.kind != RecoveryTarget::Kind::latest || timeline != route.timeline || order.replay_tablespaces;
     if (out.exact)
       settings +=
           fmt::format("recovery_target_lsn = '{}'\nrecovery_target_inclusive = on\n", format_lsn(Lsn{last->start}));
@@ -147,6 +152,21 @@ Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& reposito
       return tl::unexpected(provided.error());
   }
   return append_settings(order.data_dir, settings).map([&] { return out; });
+}
+
+Result<std::vector<std::string>> tablespaces_to_replay(Runner& runner, const Repository& repository,
+                                                       const RestoreOrder& order, const RecoveryStop& stop,
+                                                       const Say& say) {
+  const auto catalog = ask_catalog(runner, repository, {}, order.timeline);
+  if (!catalog) return tl::unexpected(catalog.error());
+  const auto backup = std::ranges::find(catalog->stanza.backups, order.label, &Backup::label);
+  if (backup == catalog->stanza.backups.end())
+    return fail(Errc::invalid, fmt::format("backup {} has expired", order.label));
+  Backup from_start = *backup;  // recovery also replays the WAL that was written during the backup
+  from_start.wal_stop = backup->wal_start;
+  const WalRoute route = catalog->route(from_start);
+  return search_archive(runner, repository, order, "tablespaces", say,
+                        [&](const FetchSegment& fetch) { return find_created_tablespaces(route, stop.end, fetch); });
 }
 
 Result<void> check_recovery(PrivateServer& server, const RecoveryStop& stop, Restored& restored) {

@@ -32,4 +32,9 @@ Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& reposito
 // After the promotion. Fails if `restored.history` shows another end of recovery; adds warnings about the contents.
 Result<void> check_recovery(PrivateServer& server, const RecoveryStop& stop, Restored& restored);
 
+// The locations of the tablespaces that recovery creates on its way to `stop`. Reads all that WAL.
+Result<std::vector<std::string>> tablespaces_to_replay(Runner& runner, const Repository& repository,
+                                                       const RestoreOrder& order, const RecoveryStop& stop,
+                                                       const Say& say);
+
 }  // namespace pgdba::backup

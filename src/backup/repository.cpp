@@ -194,7 +194,7 @@ bool stops_at_invalid_pages(std::string_view version_output) {
 }
 
 Result<std::string> pgbackrest(Runner& runner, const Repository& repository, const std::vector<std::string>& arguments,
-                               TimeLimits limits, const Runner::Progress& progress) {
+                               TimeLimits limits, const Runner::Progress& progress, const std::string& time_zone) {
   std::vector<std::string> argv = {"pgbackrest", "--config=" + repository.settings_file()};
   if (!repository.plan.stanza.empty()) argv.push_back("--stanza=" + repository.plan.stanza);
   // pgdba reports damaged backups itself, and a restore with some invalid pages is better than none.
@@ -202,7 +202,9 @@ Result<std::string> pgbackrest(Runner& runner, const Repository& repository, con
   if (checks_pages && stops_at_invalid_pages(runner.run({"pgbackrest", "version"}, 30s).value_or("")))
     argv.emplace_back("--no-checksum-page-error");
   argv.insert(argv.end(), arguments.begin(), arguments.end());
-  auto said = runner.run(std::move(argv), limits, {{"PGPASSFILE", repository.passfile()}}, progress);
+  std::vector<std::pair<std::string, std::string>> environment = {{"PGPASSFILE", repository.passfile()}};
+  if (!time_zone.empty()) environment.emplace_back("TZ", time_zone);
+  auto said = runner.run(std::move(argv), limits, std::move(environment), progress);
   if (!said && said.error().code == Errc::not_found)
     return fail(Errc::unavailable, "pgbackrest is required for backups but is not installed: " +
                                        os::install_hint(os::Package::pgbackrest));

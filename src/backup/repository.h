@@ -64,8 +64,10 @@ std::string new_stanza(const std::string& cluster);
 std::string cluster_of(const std::string& stanza);
 std::string random_word();
 
+// `time_zone`: the value of TZ; empty: this process's.
 Result<std::string> pgbackrest(Runner& runner, const Repository& repository, const std::vector<std::string>& arguments,
-                               TimeLimits limits, const Runner::Progress& progress = {});
+                               TimeLimits limits, const Runner::Progress& progress = {},
+                               const std::string& time_zone = {});
 // For commands whose output is their answer.
 Result<std::string> ask_pgbackrest(Runner& runner, const Repository& repository, std::vector<std::string> arguments);
 // Makes the stanza for this data. One that exists must be of this data.

@@ -171,10 +171,8 @@ Result<void> restore_files(Runner& runner, const Repository& repository, const R
   auto done = pgbackrest(runner, repository, restore_arguments(order), kRestoreLimits, progress);
   // pgBackRest creates each directory with its recorded mode, and then fails to fill one that is write-protected, as
   // pg_tblspc is in a cluster of `up`. It gives that mode to the directories of the tablespaces as well.
-  bool was_protected = false;
   while (!done && done.error().text.find("Permission denied") != std::string::npos &&
          allow_writes_below({order.data_dir, tablespace_directory(order)})) {
-    was_protected = true;
     // --delta accepts the existing directories only beside this file, which it then replaces.
     if (auto written = os::write_atomic(order.data_dir + "/PG_VERSION", ""); !written) return written;
     std::vector<std::string> arguments = restore_arguments(order);
@@ -184,7 +182,7 @@ Result<void> restore_files(Runner& runner, const Repository& repository, const R
     done = pgbackrest(preserving, repository, arguments, kRestoreLimits, progress);
   }
   if (!done) return tl::unexpected(done.error());
-  return was_protected ? protect_tablespaces(order.data_dir) : Result<void>();
+  return protect_tablespaces(order.data_dir);
 }
 
 Result<Restored> restore_server(Runner& runner, const Repository& repository, const RestoreOrder& order,
@@ -195,18 +193,31 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
   const os::FileSystem disk(order.data_dir);
   const auto stop = prepare_recovery(runner, repository, order, say);
   if (!stop) return tl::unexpected(stop.error());
-  // A member that is restored in place has no tablespaces, so their locations can only belong to another cluster.
-  if (auto done = home.configuration.empty() ? Result<void>() : protect_tablespaces(order.data_dir); !done)
-    return tl::unexpected(done.error());
+  if (order.replay_tablespaces) {
+    const auto prepared = tablespaces_to_replay(runner, repository, order, *stop, say).and_then([&](const auto& found) {
+      return prepare_tablespace_locations(found, home.neighbors);
+    });
+    if (!prepared) return tl::unexpected(prepared.error());
+    unprotect_tablespaces(order.data_dir);
+  }
   PrivateServer server(runner, home.bin_dir, order.data_dir, home.socket_dir, home.roles.front().user);
-  const auto started =
-      with_tablespaces_protected(order.data_dir, home.neighbors, [&] { return server.start(kLongWork); });
-  if (!started) return tl::unexpected(started.error());
+  if (const auto started = server.start(kLongWork); !started) {
+    const auto location = order.replay_tablespaces ? std::nullopt : refused_tablespace(server);
+    if (!location) return tl::unexpected(started.error());
+    // A member that is restored in place cannot have tablespaces.
+    return fail(
+        Errc::denied,
+        fmt::format("a tablespace was created after the backup, and recovery would overwrite any files in {}; "
+                    "use a later backup or an earlier target{}",
+                    *location, home.configuration.empty() ? ", or --replay-tablespaces if that path is empty" : ""));
+  }
+  unprotect_tablespaces(order.data_dir);
   const auto timeline = server.ask(
       "SELECT pg_read_file('pg_wal/' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) || '.history') AS history");
   if (!timeline) return tl::unexpected(timeline.error());
   Restored out{server.last_transaction(), settings_in(order.data_dir),
                std::string(timeline->text(0, "history").value_or(""))};
+  out.has_libraries = server.has_libraries();
   if (auto checked = check_recovery(server, *stop, out); !checked) return tl::unexpected(checked.error());
   // They would read from the slots of the cluster that this came from, and skip what lies in between.
   const auto disabled = server.ask("UPDATE pg_subscription SET subenabled = false WHERE subenabled RETURNING subname");

@@ -25,11 +25,12 @@ std::string describe(const std::vector<Span>& spans);
 struct RestoreOrder {
   std::string label;
   RecoveryTarget target;
-  std::string data_dir;   // empty or missing
-  uint32_t timeline = 0;  // the timeline whose history is followed; 0: the newest in the archive
+  std::string data_dir;             // empty or missing
+  uint32_t timeline = 0;            // the timeline whose history is followed; 0: the newest in the archive
+  bool replay_tablespaces = false;  // CREATE TABLESPACE may be replayed if its location is empty
 };
 std::vector<std::string> restore_arguments(const RestoreOrder& order);
-// Restores only the files; PostgreSQL has yet to replay the WAL.
+// Restores only the files; PostgreSQL has yet to replay the WAL. pg_tblspc is left protected (tablespace_guard.h).
 Result<void> restore_files(Runner& runner, const Repository& repository, const RestoreOrder& order,
                            const Runner::Progress& progress);
 
@@ -46,7 +47,8 @@ struct Restored {
   wire::JsonValue parameters;  // what its cluster had by `cluster config set`, but for its archive
   std::string history;         // the history file of the timeline that it has begun
   std::vector<std::string> warnings{};
-  bool complete = true;  // false: WAL is missing, or a database or tablespace is unusable; a warning says which
+  bool complete = true;        // false: WAL is missing, or a database or tablespace is unusable; a warning says which
+  bool has_libraries = false;  // in shared_preload_libraries
 };
 // Turns an empty directory into a stopped server that has reached the recovery target and belongs to no cluster.
 // not_found: the archive ends before the target.

@@ -63,7 +63,6 @@ void note_file(std::string_view path, const wire::JsonValue& file, Archive& out)
   if (name.ends_with(".tmp") || (!segment && !history)) return;
   const WallTime time(std::chrono::seconds(file.integer("time")));
   if (segment) out.segments[std::string(name.substr(0, kNameLength))] = time;
-  if (history) out.last_history = std::max(out.last_history, time);
   out.bytes += static_cast<uint64_t>(file.integer("size"));
   out.timeline = std::max(out.timeline, static_cast<uint32_t>(hex(name.substr(0, 8)).value_or(0)));
 }

@@ -18,7 +18,6 @@ struct Archive {
   std::map<std::string, WallTime> segments;  // by name, and when each was archived
   uint64_t bytes = 0;                        // as they are stored
   uint32_t timeline = 1;                     // the newest
-  WallTime last_history{};                   // when a history file was last archived
 };
 Result<Archive> parse_archive(std::string_view json);
 

@@ -81,6 +81,17 @@ class RouteScanner {
                                            format_lsn(Lsn{reader_.end()}), current_));
   }
 
+  Result<std::vector<std::string>> created_tablespaces(uint64_t end) {
+    std::vector<std::string> locations;
+    const bool positioned = reader_.seek_segment(route_.first);
+    while (positioned && reader_.step()) {
+      if (const auto location = reader_.created_tablespace()) locations.emplace_back(*location);
+      if (reader_.end() >= end) return locations;
+    }
+    if (failure_) return tl::unexpected(*failure_);
+    return fail(Errc::invalid, "the WAL can only be read until " + format_lsn(Lsn{reader_.end()}));
+  }
+
   [[nodiscard]] const StopSearch& result() const { return result_; }
 
  private:
@@ -123,6 +134,12 @@ Result<StopSearch> find_stop(const WalRoute& route, const RecoveryTarget& target
   }
   if (out.last && out.last->start < consistent) out.last.reset();
   return out;
+}
+
+Result<std::vector<std::string>> find_created_tablespaces(const WalRoute& route, uint64_t end,
+                                                          const FetchSegment& fetch) {
+  const RecoveryTarget unused;
+  return RouteScanner(route, unused, 0, fetch).created_tablespaces(end);
 }
 
 }  // namespace pgdba::backup

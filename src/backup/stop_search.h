@@ -12,6 +12,7 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "backup/recovery_target.h"
 #include "backup/span.h"
@@ -32,5 +33,9 @@ using FetchSegment = std::function<Result<std::string>(const std::string& name)>
 // `route` must not be empty. `consistent`: the backup's consistency point.
 Result<StopSearch> find_stop(const WalRoute& route, const RecoveryTarget& target, uint64_t consistent,
                              const FetchSegment& fetch);
+
+// The locations of all CREATE TABLESPACE records from the start of `route` until the position `end`.
+Result<std::vector<std::string>> find_created_tablespaces(const WalRoute& route, uint64_t end,
+                                                          const FetchSegment& fetch);
 
 }  // namespace pgdba::backup

@@ -2,8 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <filesystem>
-#include <set>
 
 #include "backup/private_server.h"
 #include "os/files.h"
@@ -12,28 +12,24 @@ namespace pgdba::backup {
 
 namespace {
 
-// "pg_tblspc/OID" from PostgreSQL's error, or empty for another error. The private server has lc_messages = C.
-std::string refused_link(std::string_view error) {
-  constexpr std::string_view kRefusal = "could not create symbolic link \"";
-  const size_t at = error.find(kRefusal);
-  if (at == std::string_view::npos) return {};
-  const std::string_view rest = error.substr(at + kRefusal.size());
-  return std::string(rest.substr(0, rest.find('"')));
+// A refused replay has already created the empty subdirectory for its version.
+bool is_unused_location(const std::string& location) {
+  const auto is_leftover = [&](const std::string& name) {
+    int error = 0;
+    return name == "lost+found" ||
+           (name.starts_with("PG_") && os::list_folder(location + "/" + name, &error).empty() && error == 0);
+  };
+  int error = 0;
+  return std::ranges::all_of(os::list_folder(location, &error), is_leftover) && error == 0;
+}
+
+bool has_tablespace_in(const std::string& data_dir, const std::string& location) {
+  return std::ranges::any_of(os::list_folder(data_dir + "/pg_tblspc"), [&](const std::string& oid) {
+    return os::real_path(fmt::format("{}/pg_tblspc/{}", data_dir, oid)) == os::real_path(location);
+  });
 }
 
 }  // namespace
-
-std::vector<std::string> later_tablespaces(const std::string& restored, const std::vector<std::string>& neighbors) {
-  std::set<std::string> locations;
-  for (const std::string& neighbor : neighbors) {
-    for (const std::string& oid : os::list_folder(neighbor + "/pg_tblspc")) {
-      std::error_code not_a_link;
-      const auto location = std::filesystem::read_symlink(fmt::format("{}/pg_tblspc/{}", neighbor, oid), not_a_link);
-      if (!not_a_link && !os::exists(fmt::format("{}/pg_tblspc/{}", restored, oid))) locations.insert(location);
-    }
-  }
-  return {locations.begin(), locations.end()};
-}
 
 Result<void> protect_tablespaces(const std::string& restored) {
   namespace fs = std::filesystem;
@@ -44,27 +40,37 @@ Result<void> protect_tablespaces(const std::string& restored) {
   return {};
 }
 
-Result<void> with_tablespaces_protected(const std::string& restored, const std::vector<std::string>& neighbors,
-                                        const std::function<Result<void>()>& recover) {
-  namespace fs = std::filesystem;
-  if (!later_tablespaces(restored, neighbors).empty()) {
-    if (auto done = protect_tablespaces(restored); !done) return done;
+void unprotect_tablespaces(const std::string& restored) {
+  allow_writes_below({restored + "/pg_tblspc"});
+}
+
+// The private server has lc_messages = C: `CONTEXT:  WAL redo at 0/3000060 for Tablespace/CREATE: 16384 "/path"`.
+std::optional<std::string> refused_tablespace(const PrivateServer& server) {
+  const std::string log = server.server_log();
+  const size_t record = log.rfind("for Tablespace/CREATE: ");
+  if (record == std::string::npos) return std::nullopt;
+  const std::string line = log.substr(record, log.find('\n', record) - record);
+  const size_t begin = line.find('"') + 1;
+  return line.substr(begin, line.rfind('"') - begin);
+}
+
+Result<void> prepare_tablespace_locations(const std::vector<std::string>& locations,
+                                          const std::vector<std::string>& neighbors) {
+  for (const std::string& location : locations) {
+    if (location.empty()) continue;  // inside pg_tblspc
+    const auto refuse = [&](const std::string& why) {
+      return fail(Errc::denied, fmt::format("cannot replay CREATE TABLESPACE into {}: {}; use a later backup or an "
+                                            "earlier target",
+                                            location, why));
+    };
+    for (const std::string& neighbor : neighbors) {
+      if (has_tablespace_in(neighbor, location)) return refuse(neighbor + " uses it");
+    }
+    if (auto made = os::exists(location) ? Result<void>() : os::make_private_folder(location); !made)
+      return refuse(made.error().text);
+    if (!is_unused_location(location)) return refuse("it is not an empty directory");
   }
-  Result<void> recovered = recover();
-  std::error_code ignored;
-  fs::permissions(restored + "/pg_tblspc", fs::perms::owner_write, fs::perm_options::add, ignored);
-  const std::string link = recovered ? "" : refused_link(recovered.error().text);
-  if (link.empty()) return recovered;
-  const std::string later = "a tablespace was created after the backup, and recovery would overwrite ";
-  for (const std::string& neighbor : neighbors) {
-    std::error_code not_a_link;
-    const fs::path location = fs::read_symlink(fs::path(neighbor) / link, not_a_link);
-    if (not_a_link) continue;
-    return fail(Errc::denied,
-                fmt::format("{}the original cluster's files in {}; use a later backup or an earlier target", later,
-                            location.string()));
-  }
-  return fail(Errc::denied, later + "the files at its original location; use a later backup or an earlier target");
+  return {};
 }
 
 Result<void> remove_dropped_tablespaces(PrivateServer& server, const std::string& data_dir) {

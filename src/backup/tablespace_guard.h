@@ -1,10 +1,10 @@
-// Keeps the recovery of a restored copy out of the tablespaces of a server on the same host.
+// Keeps the recovery of a restored copy out of the tablespaces of other servers.
 //
 // pgBackRest relocates only the tablespaces in a backup. Replay of a later CREATE TABLESPACE links the original
-// directory, and the copy would then overwrite the other server's files.
+// directory, and the copy would then overwrite the files of any server that uses it.
 #pragma once
 
-#include <functional>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -14,15 +14,16 @@ namespace pgdba::backup {
 
 class PrivateServer;
 
-// The locations of the tablespaces that one of the data directories `neighbors` has and `restored` lacks.
-std::vector<std::string> later_tablespaces(const std::string& restored, const std::vector<std::string>& neighbors);
-
 // Makes pg_tblspc write-protected. Replay of CREATE TABLESPACE then fails before it changes any data file.
 Result<void> protect_tablespaces(const std::string& restored);
+void unprotect_tablespaces(const std::string& restored);
 
-// Calls `recover`, under that protection if there are later tablespaces or it is already in place, and then removes it.
-Result<void> with_tablespaces_protected(const std::string& restored, const std::vector<std::string>& neighbors,
-                                        const std::function<Result<void>()>& recover);
+// After a failed recovery: the location of the CREATE TABLESPACE at which it failed, if that was the cause.
+std::optional<std::string> refused_tablespace(const PrivateServer& server);
+
+// Creates the locations that are missing. denied: one has files, or one of the data directories `neighbors` uses it.
+Result<void> prepare_tablespace_locations(const std::vector<std::string>& locations,
+                                          const std::vector<std::string>& neighbors);
 
 // Replay of DROP TABLESPACE cannot remove the link under that protection, and pgBackRest and pg_checksums fail on it.
 Result<void> remove_dropped_tablespaces(PrivateServer& server, const std::string& data_dir);

@@ -1,15 +1,16 @@
 #include "backup/time_text.h"
 
+#include <absl/time/time.h>
 #include <fmt/format.h>
-#include <sys/stat.h>
 
 #include <algorithm>
 #include <array>
 #include <cctype>
-#include <cstdlib>
 #include <ctime>
+#include <functional>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/text.h"
@@ -30,29 +31,6 @@ constexpr std::array<std::string_view, 7> kWeekdays = {"sunday",   "monday", "tu
 constexpr std::array<std::string_view, 18> kTimeWords = {
     "now",     "today", "yesterday", "tomorrow", "noon", "midnight", "morning", "afternoon", "evening",
     "tonight", "night", "last",      "this",     "at",   "am",       "pm",      "ago",       "utc"};
-
-// Sets the C library's time zone for its lifetime. A command runs in one thread.
-class ZoneScope {
- public:
-  explicit ZoneScope(const std::string& zone) {
-    if (const char* old = std::getenv("TZ")) old_ = old;
-    ::setenv("TZ", zone.c_str(), 1);
-    ::tzset();
-  }
-  ~ZoneScope() {
-    if (old_) {
-      ::setenv("TZ", old_->c_str(), 1);
-    } else {
-      ::unsetenv("TZ");
-    }
-    ::tzset();
-  }
-  ZoneScope(const ZoneScope&) = delete;
-  ZoneScope& operator=(const ZoneScope&) = delete;
-
- private:
-  std::optional<std::string> old_;
-};
 
 // Each field can be given once.
 struct TimeFields {
@@ -163,13 +141,29 @@ std::string canonical_zone(const std::string& name) {
   return name == "EET" ? "Europe/Athens" : name;
 }
 
-// The C library treats an unknown name as UTC.
-bool is_zone_name(std::string_view text) {
+struct ZoneState {
+  chrono::seconds offset;
+  std::string abbreviation;
+};
+using Zone = std::function<ZoneState(chrono::sys_seconds)>;
+
+// TZ can hold a rule, such as "CST-8", which the C library reads and Abseil does not.
+ZoneState local_zone(chrono::sys_seconds time) {
+  const time_t at = time.time_since_epoch().count();
+  tm fields{};
+  ::localtime_r(&at, &fields);
+  return {.offset = chrono::seconds(fields.tm_gmtoff), .abbreviation = fields.tm_zone};
+}
+
+std::optional<Zone> named_zone(const std::string& name) {
   const bool plain = std::ranges::all_of(
-      text, [](unsigned char c) { return std::isalnum(c) != 0 || c == '/' || c == '_' || c == '-' || c == '+'; });
-  if (text.empty() || !plain || text.front() == '/') return false;
-  struct stat info {};
-  return ::stat(("/usr/share/zoneinfo/" + std::string(text)).c_str(), &info) == 0 && S_ISREG(info.st_mode);
+      name, [](unsigned char c) { return std::isalnum(c) != 0 || c == '/' || c == '_' || c == '-' || c == '+'; });
+  absl::TimeZone zone;
+  if (!plain || name.starts_with('/') || !absl::LoadTimeZone("/usr/share/zoneinfo/" + name, &zone)) return std::nullopt;
+  return [zone](chrono::sys_seconds time) {
+    const auto info = zone.At(absl::FromUnixSeconds(time.time_since_epoch().count()));
+    return ZoneState{.offset = chrono::seconds(info.offset), .abbreviation = info.zone_abbr};
+  };
 }
 
 // `today`: in the zone of the fields. The errors of the following functions are only the reason.
@@ -199,23 +193,17 @@ Result<WallTime> wall_clock_time(const TimeFields& fields, WallTime now, chrono:
   });
 }
 
-tm local_fields(WallTime time) {
-  const time_t at = chrono::floor<chrono::seconds>(time).time_since_epoch().count();
-  tm out{};
-  ::localtime_r(&at, &out);
-  return out;
-}
-
-// In the C library's current zone. A non-empty `abbreviation` must be in effect at that time; not_found: it is not.
-Result<WallTime> in_current_zone(const TimeFields& fields, WallTime now, std::string_view abbreviation) {
-  const auto offset_at = [](WallTime time) { return chrono::seconds(local_fields(time).tm_gmtoff); };
+// A non-empty `abbreviation` must be in effect at that time; not_found: it is not.
+Result<WallTime> time_in_zone(const Zone& zone, const TimeFields& fields, WallTime now, std::string_view abbreviation) {
+  const auto state_at = [&](WallTime time) { return zone(chrono::floor<chrono::seconds>(time)); };
+  const auto offset_at = [&](WallTime time) { return state_at(time).offset; };
   auto clock = wall_clock_time(fields, now, offset_at(now));
   if (!clock) return clock;
   std::set<WallTime> found;
   for (const WallTime near : {*clock - 24h, *clock + 24h}) {  // the offsets before and after a clock change
     const WallTime time = *clock - offset_at(near);
     if (offset_at(time) == offset_at(near) &&
-        (abbreviation.empty() || iequals(abbreviation, local_fields(time).tm_zone)))
+        (abbreviation.empty() || iequals(abbreviation, state_at(time).abbreviation)))
       found.insert(time);
   }
   if (found.size() == 1) return *found.begin();
@@ -233,11 +221,12 @@ Result<WallTime> resolve_time(const TimeFields& fields, WallTime now) {
   if (const auto offset = parse_utc_offset(fields.zone, TimeSyntax::free_form))
     return wall_clock_time(fields, now, *offset).map([&](WallTime time) { return time - *offset; });
   // An abbreviation such as CST has several meanings. It is accepted if it is the local zone's.
-  auto local = in_current_zone(fields, now, fields.zone);
-  if (local || local.error().code != Errc::not_found || !is_zone_name(canonical_zone(fields.zone))) return local;
-  const ZoneScope scope(canonical_zone(fields.zone));
+  auto local = time_in_zone(local_zone, fields, now, fields.zone);
+  if (local || local.error().code != Errc::not_found) return local;
+  const auto zone = named_zone(canonical_zone(fields.zone));
+  if (!zone) return local;
   const bool abbreviation = fields.zone.size() == 3 && fields.zone.ends_with('T');  // CET in July is ambiguous
-  return in_current_zone(fields, now, abbreviation ? fields.zone : "");
+  return time_in_zone(*zone, fields, now, abbreviation ? fields.zone : "");
 }
 
 // "10 min", "1h30m", "an hour"

@@ -5,7 +5,7 @@
 
 namespace pgdba {
 
-inline constexpr std::string_view kVersion = "1.0.0";
+inline constexpr std::string_view kVersion = "1.1.0";
 // The Patroni version that the agent reports. Patroni's tools compare it, so it must be numeric.
 inline constexpr std::string_view kPatroniVersion = "4.1.4";
 

@@ -61,7 +61,7 @@ void add_enable(CLI::App& group, Parsed& parsed) {
       ->type_name("HH:MM");
   enable
       ->add_option("--max-unarchived-wal,--most-waiting", options->most_waiting,
-                   "Discard unarchived WAL beyond this size (default: 4GB, at most a tenth of the disk)")
+                   "Discard unarchived WAL beyond this size (default: only if the disk is about to fill)")
       ->transform(CLI::AsSizeValue(false).description(""))
       ->check(CLI::Range(int64_t{64} << 20, int64_t{1} << 50).description(""))
       ->type_name("SIZE");
@@ -92,7 +92,8 @@ void add_backup_group(CLI::App& app, Parsed& parsed) {
   add_enable(*group, parsed);
 
   CLI::App* disable = group->add_subcommand("disable", "Stop WAL archiving and keep existing backups");
-  add_one(*disable, parsed, ops::backup_disable);
+  disable->add_flag("--force", add_one(*disable, parsed, ops::backup_disable)->force,
+                    "Stop even if the newest WAL cannot be archived");
   add_consent(*disable, parsed);
 
   CLI::App* list = group->add_subcommand("list", "List the backups and the restorable time range");
@@ -135,10 +136,12 @@ void add_backup_commands(CLI::App& app, Parsed& parsed) {
                    "Seconds to wait until the restored cluster is ready, once it starts (default: 90)")
       ->check(CLI::Range(0.0, 1e6))
       ->type_name("S");
+  command->add_flag("--replay-tablespaces", options->replay_tablespaces,
+                    "Create tablespaces that are newer than the backup at their original paths, which must be empty");
   command
       ->add_flag("--in-place", options->in_place,
                  "Replace the data of the cluster itself; its members keep the old data")
-      ->excludes("--as", "--data-dir", "--pg-bin-dir", "--port-offset");
+      ->excludes("--as", "--data-dir", "--pg-bin-dir", "--port-offset", "--replay-tablespaces");
   command->add_option("--confirm", options->confirm, "Confirm with the cluster name instead of at the prompt")
       ->needs("--in-place")
       ->type_name("NAME");

@@ -38,7 +38,7 @@ void add_up(CLI::App& app, Parsed& parsed) {
   command->add_flag("--monitoring", options->monitoring,
                     "Also run Debian's Prometheus with alert rules; it then starts and stops with the cluster");
   command->add_flag("--secure-etcd", options->secure_etcd,
-                    "Protect etcd from other users with a client certificate; restarts an existing cluster once to convert it");
+                    "Restart a running cluster whose etcd does not require a client certificate yet, and convert it");
   command->add_flag("--docker", options->docker,
                     "Run in containers, using the Compose project in deployments/docker and its .env");
   command
@@ -69,6 +69,9 @@ void add_down(CLI::App& app, Parsed& parsed) {
   add_target(*command, options->target, false);
   command->add_flag("--purge", options->purge,
                     "Also delete all data, and verify that no process, open port or file remains");
+  command->add_option("--delete-volume", options->delete_volume, "In containers, also delete this volume with the backups")
+      ->needs("--purge")
+      ->type_name("NAME");
   command->add_option("--timeout", options->timeout_s, "Seconds that a node may take to stop before it is killed (default: 60)")
       ->check(CLI::Range(0.0, 1e6))
       ->type_name("S");
@@ -143,7 +146,7 @@ void add_env(CLI::App& app, Parsed& parsed) {
       "Example:\n  eval \"$(pgdba env)\" && psql -c 'select now()'\nIt sets PGPASSFILE (a file of mode 0600), never "
       "PGPASSWORD. psql and other libpq programs then connect to the leader.\n"
       "Applications use PGDBA_POOLER_URL. Through the pooler, database NAME_ro is database NAME on a replica.\n"
-      "For a cluster from `restore` or `up --secure-etcd`, it also sets the variables for etcdctl and patronictl.");
+      "For a cluster of `up` without containers, it also sets the variables for etcdctl and patronictl.");
   command->callback(
       [options, &parsed] { parsed.run = [options](CommandContext& context) { return env(context, *options); }; });
 }

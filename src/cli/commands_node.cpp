@@ -123,8 +123,9 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
       ->add_flag("--allow-collation-mismatch", create->allow_collation_mismatch,
                  "Continue even if libc or ICU collation versions differ from the first site's")
       ->needs("--standby-of");
-  command->add_flag("--require-tls", create->require_tls,
-                    "Require TLS for all roles on connections from other machines");
+  command->add_flag(
+      "--require-tls", create->require_tls,
+      "Require TLS from other machines; this is the default, except that a second site follows the first");
   add_self(*command, *create, parsed);
   auto join =
       add(*group, parsed, "join", "Add this server to the cluster that issued the token", deploy::node_join, command);

@@ -19,11 +19,12 @@ bool no_replica_reaches_leader(const Sight& sight) {
   return blocked > 0 && blocked + 1 >= static_cast<size_t>(sight.answers);
 }
 
-// Nagios: 0 fine, 1 serves but something is wrong, 2 does not serve, 3 nobody could be asked.
+// Nagios: 0 fine, 1 serves but something is wrong, 2 does not serve or lacks writes, 3 nobody could be asked.
 int check_code(const deploy::FullSight& full) {
   if (full.sight.answers == 0) return full.down ? 2 : 3;
   if (!full.sight.leader || !full.sight.leader_answers || no_replica_reaches_leader(full.sight)) return 2;
   if (std::ranges::count(full.sight.flow_problems, wire::FlowProblem::Kind::commits, &wire::FlowProblem::kind) > 0) return 2;
+  if (std::ranges::any_of(full.sight.members, &MemberSight::keeps_writes)) return 2;
   return full.sight.problems.empty() && !full.sight.pause ? 0 : 1;
 }
 

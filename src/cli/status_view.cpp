@@ -228,9 +228,10 @@ std::string status_text(const Terminal& terminal, const Deployment& deployment, 
   const Sight& sight = full.sight;
   std::string title = target.name.empty() ? sight.scope : target.name;
   std::string out = fmt::format("{}  ", terminal.tint(Tint::bold, title));
-  out += sight.healthy()                        ? terminal.tint(Tint::good, "healthy")
-         : sight.leader && sight.leader_answers ? terminal.tint(Tint::warn, "degraded")
-                                                : terminal.tint(Tint::bad, "UNHEALTHY");
+  const bool serves = sight.leader && sight.leader_answers && std::ranges::none_of(sight.members, &MemberSight::keeps_writes);
+  out += sight.healthy() ? terminal.tint(Tint::good, "healthy")
+         : serves        ? terminal.tint(Tint::warn, "degraded")
+                         : terminal.tint(Tint::bad, "UNHEALTHY");
   if (sight.leader) {
     out += fmt::format("   {}leader {}", sight.standby_cluster() ? "standby " : "", *sight.leader);
     if (const std::string source = sight.remote_source(); !source.empty()) out += ", replicating from " + source;

@@ -34,9 +34,6 @@ std::string updates_text(const deploy::ProgramSurvey& survey, const std::string&
       out += fmt::format("{}: previous process {} is serving its remaining clients\n", state.label(), pid);
     if (!state.problem.empty()) {
       out += fmt::format("! {} would not start again: {}\n", state.label(), state.problem);
-    } else if (!state.manual_restart.empty()) {
-      out +=
-          fmt::format("{} is outdated, and its restart disconnects clients: {}\n", state.label(), state.manual_restart);
     } else if (state.outdated) {
       outdated[state.host].push_back(outdated_program_text(state));
     }

@@ -25,14 +25,13 @@ std::string member_name(const std::string& origin, const NodeStatus& status, con
   return leader && status.role == model::Role::primary ? leader->name : std::string();
 }
 
-Sight compose(const std::vector<Registered::Member>& expected, const std::vector<MemberAnswers>& answers, WallTime now,
-              bool all_expected) {
+Sight compose(const std::vector<Registered::Member>& expected, const std::vector<MemberAnswers>& answers, WallTime now) {
   std::vector<MemberAnswers> named = answers;
   const ClusterReport* report = wire::best_report(answers);
   for (MemberAnswers& answer : named) {
     if (answer.status && answer.status->name.empty() && answer.asked.name.empty()) answer.asked.name = member_name(answer.asked.endpoint, *answer.status, report);
   }
-  return wire::compose_sight(expected, named, now, all_expected);
+  return wire::compose_sight(expected, named, now);
 }
 
 Sight observe(Rest& rest, const Target& target, Duration patience) {
@@ -62,7 +61,7 @@ Sight observe(Rest& rest, const Target& target, Duration patience) {
       if (auto history = wire::parse_history(*text)) answers[i].history = std::move(*history);
     }
   }
-  Sight out = compose(target.members, answers, rest.loop().wall_now(), target.lists_all_members);
+  Sight out = compose(target.members, answers, rest.loop().wall_now());
   out.measured_at = began;
   if (out.scope.empty()) out.scope = target.scope;
   return out;

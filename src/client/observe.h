@@ -25,8 +25,7 @@ using wire::Sight;
 std::string member_name(const std::string& origin, const wire::NodeStatus& status, const wire::ClusterReport* report);
 
 // With names for the members that did not say theirs.
-Sight compose(const std::vector<Registered::Member>& expected, const std::vector<MemberAnswers>& answers, WallTime now,
-              bool all_expected = false);
+Sight compose(const std::vector<Registered::Member>& expected, const std::vector<MemberAnswers>& answers, WallTime now);
 
 // In a paused cluster, a primary can run without the leader lock.
 bool leads_or_is_primary(const Sight& status, const std::string& name);

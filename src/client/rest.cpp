@@ -18,12 +18,15 @@ Task<Result<net::Response>> Rest::send(Call call, BootTime deadline) {
   net::Request request;
   request.method = call.method;
   request.body = std::move(call.body);
-  // Reading needs no password, and addresses to read from are guessed or come from others.
+  // Most reads need no password, and addresses to read from are guessed or come from others.
   const bool polls_job = call.url.find(wire::kBackupJobs) != std::string::npos || call.url.find(wire::kUpgradePath) != std::string::npos;
-  if (!credentials_.user.empty() && (call.method != "GET" || polls_job))
-    request.headers.emplace_back("Authorization", net::basic_auth(credentials_.user, credentials_.password));
   // Without this header, an error comes as an HTML page, also for a GET.
   request.headers.emplace_back("Content-Type", "application/json");
+  if (credentials_.user.empty() || (call.method == "GET" && !polls_job)) {
+    auto response = co_await client_.request(*url, request, deadline);
+    if (!response || response->status != 401 || !call.login || credentials_.user.empty()) co_return response;
+  }
+  request.headers.emplace_back("Authorization", net::basic_auth(credentials_.user, credentials_.password));
   co_return co_await client_.request(std::move(*url), std::move(request), deadline);
 }
 

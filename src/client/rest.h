@@ -16,6 +16,7 @@ struct Call {
   std::string url;  // "http://127.0.0.1:8008/patroni"
   std::string method = "GET";
   std::string body = {};  // JSON
+  bool login = false;     // of a GET: the address is registered, and receives the password if it asks for one
 };
 
 class Rest {

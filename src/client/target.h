@@ -22,7 +22,6 @@ struct Target {
   [[nodiscard]] std::vector<std::string> endpoints() const;
   [[nodiscard]] std::string flag() const;  // " --name x" for a command to copy; empty when it can be left out
   bool named_explicitly = false;
-  bool lists_all_members = false;  // `members` is the cluster's own list of servers
 };
 
 std::shared_ptr<net::TlsContext> tls_for(const std::vector<std::string>& urls, const std::string& cacert,

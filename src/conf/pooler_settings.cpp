@@ -28,15 +28,18 @@ std::vector<ConfigRow> show_config(const PoolerSettings& settings) {
   return out;
 }
 
-Result<bool> set_setting(PoolerSettings& settings, std::string_view key, std::string_view value) {
+Result<void> set_setting(PoolerSettings& settings, std::string_view key, std::string_view value) {
   const SettingRow* row = find_setting(key);
   if (row == nullptr) return fail(Errc::invalid, fmt::format("unknown parameter: pgbouncer/{}", shown(key)));
-  if (!row->reloadable) return false;
+  if (!row->acted_on) return fail(Errc::invalid, fmt::format("parameter {} has no effect: {}", key, row->not_done));
+  if (!row->reloadable) {
+    return fail(Errc::invalid, fmt::format("parameter {} cannot be changed while running: edit the configuration file and restart the pooler", key));
+  }
   if (auto problem = row->read(settings, value)) {
     return fail(Errc::invalid, fmt::format("invalid value \"{}\" for parameter {}{}{}", shown(value), key,
                                            problem->empty() ? "" : ": ", *problem));
   }
-  return true;
+  return {};
 }
 
 PoolerSettings reloaded_settings(const PoolerSettings& running, const PoolerSettings& fresh) {

@@ -203,6 +203,7 @@ struct FollowingSettings {
 struct SessionSettings {
   SessionTracking session_tracking = SessionTracking::catalog;
   SessionPinning session_pinning = SessionPinning::keep;  // what happens to a client that needs one server for itself
+  bool session_reset = false;                             // of a server connection, before it serves another client
   int32_t max_pinned_servers = 0;                         // in each pool; 0: twice its size, at least 20
   bool server_give_way = false;                           // to DROP DATABASE and its kin
   bool prepared_statement_refresh = false;                // a client's Parse goes to a server that has the statement, too
@@ -248,8 +249,8 @@ struct ConfigRow {
 // The rows of SHOW CONFIG, sorted by key.
 std::vector<ConfigRow> show_config(const PoolerSettings& settings);
 
-// SET key = value. True: changed; false: the setting is fixed at start, which PgBouncer passes over in silence.
-Result<bool> set_setting(PoolerSettings& settings, std::string_view key, std::string_view value);
+// SET key = value. Fails for a setting that is fixed at start or has no effect.
+Result<void> set_setting(PoolerSettings& settings, std::string_view key, std::string_view value);
 
 // A reload: what cannot change while running stays as it is in `running`.
 PoolerSettings reloaded_settings(const PoolerSettings& running, const PoolerSettings& fresh);

@@ -1,5 +1,7 @@
 #include "dcs/survey.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <charconv>
 #include <map>
@@ -23,7 +25,8 @@ constexpr Duration kSoon = 5s;            // while a member is not known yet
 constexpr Duration kAddressTimeout = 1s;  // with one address
 constexpr int kQuotaRounds = 20;          // a member may have been started again with another quota
 
-Task<Result<std::string>> fetch(Self calls, net::Url url, std::string method, std::string path) {
+Task<Result<std::string>> fetch(Self calls, net::Url url, std::string method, std::string path,
+                                bool with_token = false) {
   auto connection = calls->connection_to(url);
   const BootTime limit = calls->loop.after(kAddressTimeout);
   if (auto connected = co_await connection->connect(limit); !connected) co_return tl::unexpected(connected.error());
@@ -34,6 +37,7 @@ Task<Result<std::string>> fetch(Self calls, net::Url url, std::string method, st
     request.headers = {{"Content-Type", "application/json"}};
     request.body = "{}";
   }
+  if (with_token && !calls->token.empty()) request.headers.emplace_back("Authorization", calls->token);
   auto answer = co_await connection->request(std::move(request), limit);
   if (!answer) co_return tl::unexpected(answer.error());
   if (answer->status != 200) co_return fail(Errc::unavailable, "HTTP status " + std::to_string(answer->status));
@@ -63,6 +67,19 @@ int64_t quota_of(std::string_view metrics) {
   double value = 0;
   const auto [end, error] = std::from_chars(metrics.data(), metrics.data() + metrics.size(), value);
   return error == std::errc() && end != metrics.data() && value < 1e18 ? static_cast<int64_t>(value) : 0;
+}
+
+// Newer versions of etcd require a token for the status. An address that is not an endpoint yet receives it only after
+// its metrics, which need none, have shown the ID of the expected member.
+Task<Result<std::string>> fetch_status(Self calls, net::Url url, uint64_t member) {
+  const auto at = calls->endpoints.find(url);
+  bool trusted = at && !calls->endpoints.at(*at).left_out;
+  if (!trusted && !calls->token.empty()) {
+    const auto metrics = co_await fetch(calls, url, "GET", "/metrics");
+    const std::string line = fmt::format("\netcd_server_id{{server_id=\"{:x}\"}}", member);
+    trusted = metrics && metrics->find(line) != std::string::npos;
+  }
+  co_return co_await fetch(calls, url, "POST", "/v3/maintenance/status", trusted);
 }
 
 Task<std::vector<std::string>> client_urls_from_peers(Self calls, std::vector<std::string> peers) {
@@ -154,7 +171,7 @@ class Survey {
 
   // Whether a member of this cluster responds at the URL. Records its status.
   Task<bool> ask(net::Url url, uint64_t wanted = 0) {
-    auto body = co_await fetch(calls_, url, "POST", "/v3/maintenance/status");
+    auto body = co_await fetch_status(calls_, url, wanted);
     if (!body) co_return false;
     auto status = etcd::parse_status(*body);
     if (!status || status->header.cluster_id != calls_->endpoints.cluster()) co_return false;
@@ -205,7 +222,7 @@ Task<MemberHealth> look_at(Self calls, Member member) {
   out.name = member.name;
   for (size_t i = 0; i < calls->endpoints.size(); ++i) {
     if (calls->endpoints.at(i).member != member.id || calls->endpoints.at(i).left_out) continue;
-    auto body = co_await fetch(calls, calls->endpoints.at(i).url, "POST", "/v3/maintenance/status");
+    auto body = co_await fetch_status(calls, calls->endpoints.at(i).url, member.id);
     auto status = body ? etcd::parse_status(*body) : Result<etcd::Status>(tl::unexpected(body.error()));
     out.answers = status && status->leader != 0;
     out.leads = status && status->leader == member.id;

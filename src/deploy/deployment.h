@@ -110,7 +110,6 @@ class Deployment {
   virtual Done down(Context& context, const DownOptions& options) const = 0;
   // Fails on a clone of a server, where a command would act on the original cluster.
   virtual Outcome<void> check_not_a_copy(net::Loop& /*loop*/) const { return {}; }
-  virtual Outcome<void> check_reinit(const std::string& /*leader*/) const { return {}; }
 
   virtual BackupEnvironment backup_environment() const { return {}; }
   virtual Outcome<std::string> resolve_repository(const std::string& directory) const;  // as the members see it

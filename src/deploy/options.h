@@ -28,7 +28,7 @@ struct UpOptions {
   std::string profile;  // empty: fast, or what the cluster has
   double timeout_s = 90;
   bool monitoring = false;   // Prometheus beside it, from now on
-  bool secure_etcd = false;  // etcd requires a client certificate, from now on
+  bool secure_etcd = false;  // convert etcd to TLS even if the cluster is running
   bool docker = false;       // the compose project instead of processes
   std::string compose_dir;   // empty: deployments/docker of this program's own tree
   OnReady on_ready;
@@ -37,7 +37,8 @@ struct UpOptions {
 struct DownOptions {
   TargetOptions target;
   bool purge = false;
-  double timeout_s = 60;  // for one node to stop by itself; then it is killed
+  std::string delete_volume;  // with `purge`: the backup volume of containers, which is otherwise kept
+  double timeout_s = 60;      // for one node to stop by itself; then it is killed
 };
 
 struct LogsOptions {

@@ -114,7 +114,7 @@ constexpr std::array kClusterChecks = {
           .urgent = [](const Fact& fact) { return urgent_if_kind(fact, "sync"); },
           .says = "{text}",
           .fix = "{logs}"},
-    // For a leader that runs Patroni or an older pgdba.
+    // For a leader that runs Patroni.
     Check{.name = "sync",
           .asks = kCluster,
           .urgent =
@@ -179,6 +179,16 @@ constexpr std::array kClusterChecks = {
               },
           .says = "replication is asynchronous: the most recent writes can be lost if the primary fails",
           .fix = "pgdba cluster config set synchronous_mode=quorum{flag}"},
+    Check{.name = "strict mode",
+          .asks = kCluster,
+          .urgent =
+              [](const Fact& fact) {
+                return fact.above("members", 2) && fact.is("mode", "on") && fact.is("strict", "unset")
+                           ? std::optional(Urgency::advice)
+                           : std::nullopt;
+              },
+          .says = "synchronous_mode_strict is not set: while all replicas are down, the primary commits on one disk",
+          .fix = "pgdba cluster config set pgdba_strict.default=true{flag}"},
     Check{.name = "failure-timeout",
           .asks = kCluster,
           .urgent =

@@ -68,13 +68,6 @@ constexpr std::array kDatabaseChecks = {
           .says = "a prepared transaction of {owner} in {database} has been pending for {age:time}: it holds its "
                   "locks, even across a restart",
           .fix = "{psql} -d {database:shell} -c {statement:shell}"},
-    Check{.name = "external writes",
-          .asks = kExternalWrites,
-          .urgent =
-              [](const Fact& fact) { return fact.is("databases", "") ? std::nullopt : std::optional(Urgency::advice); },
-          .says =
-              "transaction recovery is on, so writes to other systems can happen twice in these databases: {databases}",
-          .fix = "{remedy}"},
 };
 
 }  // namespace

@@ -40,6 +40,12 @@ bool too_many_connections(const Fact& fact) {
          share(fact);
 }
 
+// max_connections is lowered first, but not below PostgreSQL's default. The same limit applies to work_mem.
+std::optional<Urgency> advise_lowering(const Fact& fact, bool possible) {
+  return possible && !too_many_buffers(fact) && too_many_connections(fact) ? std::optional(Urgency::advice)
+                                                                           : std::nullopt;
+}
+
 std::string end_of_life_query() {
   std::vector<std::string> rows;
   rows.reserve(kPgReleases.size());
@@ -101,14 +107,20 @@ const std::array kMachineChecks = {
     Check{.name = "memory",
           .from = From::members,
           .asks = kMachine,
+          .urgent = [](const Fact& fact) { return advise_lowering(fact, fact.above("max_connections", 100)); },
+          .says = "{max_connections} connections with work_mem = {work_mem} may need more than {member}'s share of its "
+                  "host's {memory:bytes} of memory; the pooler serves the same clients with fewer connections",
+          .fix = "pgdba cluster config set postgresql.parameters.max_connections=100{flag}"},
+    Check{.name = "memory",
+          .from = From::members,
+          .asks = kMachine,
           .urgent =
               [](const Fact& fact) {
-                return !too_many_buffers(fact) && too_many_connections(fact) ? std::optional(Urgency::advice)
-                                                                             : std::nullopt;
+                return advise_lowering(fact, !fact.above("max_connections", 100) && fact.above("work", 4 << 20));
               },
-          .says = "{max_connections} connections with work_mem = {work_mem} may need more than the {memory:bytes} of "
-                  "memory on {member}'s host; the pooler serves the same clients with fewer connections",
-          .fix = "pgdba cluster config set postgresql.parameters.max_connections=100{flag}"},
+          .says = "{max_connections} connections with work_mem = {work_mem} may need more than {member}'s share of its "
+                  "host's {memory:bytes} of memory",
+          .fix = "pgdba cluster config set postgresql.parameters.work_mem=VALUE{flag}   (less than {work_mem})"},
     Check{.name = "memory",
           .from = From::members,
           .asks = kMachine,

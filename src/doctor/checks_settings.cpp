@@ -98,6 +98,14 @@ constexpr std::array kSettingsChecks = {
             [](const Fact& fact) { return fact.is("tls_unset", "t") ? std::optional(Urgency::advice) : std::nullopt; },
         .says = "the cluster does not require TLS when the superuser connects to a pooler from another machine",
         .fix = "pgdba cluster config set pgdba_access.require_tls=superuser{flag}"},
+    Check{.name = "configuration access",
+          .asks = kAccess,
+          .urgent =
+              [](const Fact& fact) {
+                return fact.is("config_open", "t") ? std::optional(Urgency::advice) : std::nullopt;
+              },
+          .says = "GET /config needs no login, so any client of the REST API can read secrets in the configuration",
+          .fix = "pgdba cluster config set pgdba_access.config_login=true{flag}"},
 };
 
 }  // namespace

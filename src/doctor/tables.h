@@ -25,8 +25,6 @@ inline constexpr const char* kFarDisks =
     "far disks";                                  // the same, reported by an agent; look: a command that shows details
 inline constexpr const char* kClocks = "clocks";  // ahead: seconds before the middle one of all members
 inline constexpr const char* kCertificates = "certificates";  // days, whose: "server" or "authority"
-// One row: databases (with transaction recovery and dblink or a foreign-data wrapper), remedy
-inline constexpr const char* kExternalWrites = "external writes";
-inline constexpr const char* kDeadRows = "dead rows";  // database, table, dead, percent, autovacuum, statement
+inline constexpr const char* kDeadRows = "dead rows";         // database, table, dead, percent, autovacuum, statement
 
 }  // namespace pgdba::doctor

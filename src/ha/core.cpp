@@ -85,6 +85,8 @@ bool Core::Impl::maintain(Step& step) {
   member_key.publish(step, {promotion.in_progress(), !missing_wal.gone().empty(), rejoin.leaves_sync_set(),
                             has_newer_data_than_etcd(step, disk), lost_or_rejected_timeline(step, disk)});
   if (actions.exiting()) return false;
+  if (const auto end = acknowledged_end(step); end && lock.is_owner(step) && !etcd.reset_at())
+    disk.note_acknowledged(step, *end);
   if (!step.pg().bootstrap_failed.empty()) return true;
   server.mark_panic(step);
   if (rests_in_pause(*this, step)) {

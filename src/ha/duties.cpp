@@ -43,7 +43,8 @@ Situation situation_without_lock(Parts& parts, const Step& step) {
   if (parts.voter.frozen(step)) return Situation::frozen;
   if (parts.etcd.reset_at() && !other_leader) return Situation::etcd_replaced;
   const bool discards_data = other_leader && parts.requests.reinitialization();
-  if (!discards_data && etcd_is_outdated(step, parts.disk)) return Situation::etcd_replaced;
+  if (!discards_data && etcd_is_outdated(step, parts.disk))
+    return has_newer_data_than_etcd(step, parts.disk) ? Situation::keeps_writes : Situation::etcd_replaced;
   if (parts.standby_election.applies(step, parts.bootstrap.has_claim(step))) return Situation::standby_cluster;
   if (!step.keys().leader) return Situation::no_leader;
   return other_leader ? Situation::follows : Situation::returns;
@@ -84,10 +85,15 @@ void rest_in_pause(Parts& parts, Step& step) {
   }
 }
 
+void handle_outdated_etcd(Parts& parts, Step& step) {
+  if (parts.disk_recovery.applies(step) && parts.disk_recovery.recover(step)) return;
+  await_forced_recovery(step, parts.disk, parts.server);
+}
+
 void handle_replaced_etcd(Parts& parts, Step& step) {
   const bool other_leader = step.keys().leader && step.leader_name() != step.self.name;
   if (parts.etcd.reset_at() && !other_leader) return parts.key_restoration.restore(step);
-  await_forced_recovery(step, parts.disk, parts.server);
+  handle_outdated_etcd(parts, step);
 }
 
 void adopt_lock_by_name(Parts& parts, Step& step) {
@@ -193,7 +199,8 @@ void find_leader(Parts& parts, Step& step) {
     return;
   }
   if (step.sync().leader == step.self.name) return parts.former_leader.resume(step);
-  if (!step.rules.l3_frozen_voters_always && step.is_voter()) return parts.async_election.compete(step);
+  if ((!step.rules.l3_frozen_voters_always && step.is_voter()) || parts.async_election.replaces_last_leader(step))
+    return parts.async_election.compete(step);
   join_election(parts, step);
 }
 
@@ -253,6 +260,7 @@ void carry_out(Situation situation, Parts& parts, Step& step) {
     case Situation::frozen:
       if (const auto* promise = parts.voter.vote(step)) parts.quorum_election.take_over(step, *promise);
       return;
+    case Situation::keeps_writes: return handle_outdated_etcd(parts, step);
     case Situation::etcd_replaced: return handle_replaced_etcd(parts, step);
     case Situation::standby_cluster: parts.rejoin.stay_in_sync_set(); return parts.standby_election.compete(step);
     case Situation::no_leader: return find_leader(parts, step);

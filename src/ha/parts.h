@@ -103,7 +103,7 @@ struct Parts {
   Voter voter{etcd, server, eligibility};
   QuorumElection quorum_election{etcd, server, leader_watch, voter, failover_request, acquisition};
   AsyncElection async_election{etcd, server, eligibility, leader_watch, last_primary, failover_request, acquisition};
-  FormerLeader former_leader{lock, server, eligibility, acquisition};
+  FormerLeader former_leader{etcd, disk, lock, server, eligibility, acquisition};
 
   // Replicas.
   WalSource wal_source{etcd};
@@ -112,7 +112,7 @@ struct Parts {
   UnusedTimelines unused_timelines;
   DataReplacement replacement{requests};
   RemotePrimary remote{replacement};
-  Divergence divergence{etcd, leader_history, replacement, remote};
+  Divergence divergence{etcd, disk, leader_history, replacement, remote};
   Rejoin rejoin{etcd, lock, requests, leader_history, missing_wal, replacement, remote};
   Follower follower{etcd,       server,           slots,       wal_source, leader_history, missing_wal,
                     divergence, unused_timelines, replacement, rejoin,     remote};

@@ -52,6 +52,7 @@ struct HandOverRules {
   bool h1_handover_covers_end = true;  // hand over only to a member that has flushed the end of the leader's WAL
   bool h2_cancel_before_restart = true;   // an unanswered hand-over is cancelled before a restart
   bool h4_not_behind_voters = true;    // restart in place only if own WAL end >= every voter's flushed position
+  bool h6_no_older_copy = true;        // data that is older than the cluster's does not lead
   bool s1_abort_by_cas = true;         // to resume, the switchover key is set to aborted first
 };
 
@@ -71,6 +72,8 @@ struct RejoinRules {
   bool r5_relay_must_deliver = true;   // a member follows the leader if its relay cannot deliver WAL
   bool r6_discard_unused = true;       // the history file of an abandoned timeline is removed
   bool r7_no_gap = true;               // a standby with an incomplete record is restarted before it follows
+  bool r8_keep_newer_data = true;      // WAL that an older copy of the leader lacks is kept
+  bool r9_keep_acknowledged = true;    // a former primary keeps acknowledged WAL that an election has dropped
 };
 
 struct StandbyClusterRules {

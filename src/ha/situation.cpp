@@ -31,6 +31,7 @@ std::string_view name_of(Situation situation) {
     case Situation::has_just_taken: return "has_just_taken";
     case Situation::ordered_to_lead: return "ordered_to_lead";
     case Situation::frozen: return "frozen";
+    case Situation::keeps_writes: return "keeps_writes";
     case Situation::etcd_replaced: return "etcd_replaced";
     case Situation::no_leader: return "no_leader";
     case Situation::returns: return "returns";
@@ -69,6 +70,7 @@ std::string_view sentence_of(Situation situation) {
       {S::has_just_taken, "took the leader lock"},
       {S::ordered_to_lead, "forced to become the leader with the local data"},
       {S::frozen, "election in progress: this member does not acknowledge writes"},
+      {S::keeps_writes, "this member has writes that the leader lacks"},
       {S::etcd_replaced, "etcd was wiped or restored: waiting for the last leader to recreate the cluster's keys"},
       {S::standby_cluster, "the standby cluster has no leader"},
       {S::no_leader, "no leader"},

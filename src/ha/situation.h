@@ -36,6 +36,7 @@ enum class Situation {
   has_just_taken,   // The member acquired the lock, but its view of etcd does not show this yet.
   ordered_to_lead,  // The operator chose this member as the leader after etcd lost its data.
   frozen,           // The member is a voter in an election.
+  keeps_writes,     // The member may have acknowledged writes that the cluster has continued without.
   etcd_replaced,    // etcd was wiped or restored. The last leader must rewrite the keys.
   standby_cluster,  // The standby cluster has no leader.
   no_leader,        // No member holds the lock.

@@ -17,6 +17,14 @@ inline constexpr Duration kClientsReturn = 1s;  // then it sees to the pooler's 
 inline constexpr Duration kOrderedRecovery =
     30s;  // or three times the lease time; then a person's order to lead has failed
 
+// ---- a start after a full stop, counted from the first view of etcd -------------------------------------------------
+inline constexpr Duration kMemberStarts = 2s;           // its agent; then the others continue without it
+inline constexpr Duration kMemberReportsPosition = 5s;  // the same for its PostgreSQL
+inline constexpr Duration kLastLeaderResumes = kMemberReportsPosition + 1s;  // then the others hold an election
+
+// ---- a primary that serves ------------------------------------------------------------------------------------------
+inline constexpr Duration kPositionRecorded = 1s;  // between two writes of its acknowledged position to disk (R9)
+
 // ---- a primary whose PostgreSQL died --------------------------------------------------------------------------------
 inline constexpr Duration kWalRead = 2s;  // where it ends; then the voters are asked, who need not know
 inline constexpr Duration kStandbysTellPosition = 500ms;
@@ -93,7 +101,9 @@ inline constexpr Duration kRemoteAnswerLasts = 10s;
 // ---- what has failed ------------------------------------------------------------------------------------------------
 inline constexpr Duration kRetrySoon = 200ms;  // somebody waits for it
 inline constexpr Duration kRetry = 1s;
-inline constexpr Duration kRetryLater = 10s;   // each attempt is costly, or fills the log
+inline constexpr Duration kRetryLater = 10s;  // each attempt is costly, or fills the log
+inline constexpr Duration kCloneAgain = 2s;   // each attempt costs the primary a checkpoint and a WAL segment
+inline constexpr Duration kLongestBackoff = 5min;
 inline constexpr Duration kStartAgain = 25ms;  // doubles with each start that fails
 inline constexpr Duration kStartAgainAtMost = 5s;
 inline constexpr Duration kEarlyCrash = 1s;  // a crash this soon after a start delays the next one, like a failed start

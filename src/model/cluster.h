@@ -125,11 +125,19 @@ struct SyncState {
   bool operator==(const SyncState&) const = default;
 };
 
+// The WAL that members are known to have had on the timeline of `term` (H6).
+struct RecordedPositions {
+  Term term = 0;
+  std::map<std::string, Lsn> members;
+  bool operator==(const RecordedPositions&) const = default;
+};
+
 // status: the primary's position as of its last cycle, and the slots it keeps.
 struct Status {
   Lsn optime;
   std::map<std::string, Lsn> slots;
   std::vector<std::string> retain_slots;
+  RecordedPositions positions{};  // ours
   bool operator==(const Status&) const = default;
 };
 
@@ -182,6 +190,9 @@ struct TimelineRecord {
   uint32_t parent = 0;
   Lsn begins{};
   bool forced = false;  // by `pgdba cluster recover`
+  bool replaces_older_copy = false;  // of the last leader; no election has shown that WAL after `begins` was unacknowledged (R8)
+  std::map<Lsn, std::string> returns{};  // a nonce for each recent position from which `node` continued it after a stop (R8)
+  bool lossless = false;  // an election or a handover chose `begins`, which no acknowledged write should be past (R9)
   bool operator==(const TimelineRecord&) const = default;
 };
 
@@ -194,6 +205,7 @@ struct Promise {
   Position position;    // meaningful only when active
   bool may_lead = false;
   std::string run_id;   // of the agent that wrote it
+  uint64_t backlog = 0;  // bytes of WAL to replay before a promotion
   bool operator==(const Promise&) const = default;
 };
 
@@ -242,8 +254,7 @@ struct PoolerRecord {
   int64_t waiting = 0;   // of these, in a queue for any server
   std::string blocked_by{};  // while holding: the clients whose transactions have not finished
   bool checks_lease = false;  // failure_timeout is set, and this pooler can ask the leader's agent for its support
-  bool supports_upgrade = false;  // it holds its clients during a major upgrade
-  std::string version{};          // of pgdba; empty before 1.0.0
+  std::string version{};          // of pgdba
   bool operator==(const PoolerRecord&) const = default;
 };
 

@@ -231,6 +231,7 @@ struct ClusterRecord {
   std::string leader;
   std::set<std::string> members;
   std::map<uint32_t, TimelineRecord> timelines;
+  Position acknowledged{};  // as the primary, this member could acknowledge commits up to here (R9); timeline 0: none
   bool operator==(const ClusterRecord&) const = default;
 };
 

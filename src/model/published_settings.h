@@ -13,11 +13,9 @@ inline std::string protected_name(std::string_view name) {
   return std::string(name) + "_as_written_by_the_agent_which_no_role_or_database_can_override";
 }
 
-// An SQL expression for pgdba.term, pgdba.ha_config or pgdba.starts. Earlier versions wrote only the short names.
+// An SQL expression for pgdba.term, pgdba.ha_config or pgdba.starts.
 inline std::string published_setting(std::string_view name) {
-  const auto value_of = [](const std::string& each) { return "pg_catalog.current_setting('" + each + "',true)"; };
-  return "CASE WHEN " + value_of(protected_name("pgdba.term")) + " OPERATOR(pg_catalog.<>) '' THEN " +
-         value_of(protected_name(name)) + " ELSE " + value_of(std::string(name)) + " END";
+  return "pg_catalog.current_setting('" + protected_name(name) + "',true)";
 }
 
 }  // namespace pgdba::model

@@ -7,6 +7,7 @@
 #include "base/human.h"
 #include "base/text.h"
 #include "deploy/wait.h"
+#include "wire/strict_default.h"
 
 namespace pgdba::ops {
 
@@ -76,7 +77,7 @@ Outcome<const MemberSight*> ClusterAction::member(const std::string& name) const
 
 Outcome<net::Response> ClusterAction::send(const std::string& endpoint, const std::string& method,
                                            const std::string& path, const std::string& body, Duration patience) {
-  auto answer = rest.call({.url = endpoint + path, .method = method, .body = body}, patience);
+  auto answer = rest.call({.url = endpoint + path, .method = method, .body = body, .login = true}, patience);
   if (!answer)
     return tl::unexpected(as_failure(std::move(answer.error()).context(fmt::format("{} {}{}", method, endpoint, path)),
                                      status_command()));
@@ -104,6 +105,11 @@ Outcome<std::string> ClusterAction::fetch_config() {
   if (!answer) return tl::unexpected(answer.error());
   if (answer->status != 200) return give_up(Exit::failed, client::message_of(*answer), status_command());
   return answer->body;
+}
+
+void ClusterAction::say_if_strict_mode_is_suspended() {
+  const auto answer = send(client::best_endpoint(look_again()), "GET", "/config", "", 5s);
+  if (const std::string note = wire::strict_suspension_note(answer ? answer->body : ""); !note.empty()) progress().say(note);
 }
 
 std::string gap_text(const client::WriteProbe* probe) {

@@ -39,6 +39,7 @@ class ClusterAction {
   Outcome<net::Response> send(const std::string& endpoint, const std::string& method, const std::string& path,
                               const std::string& body, Duration patience);
   Outcome<std::string> fetch_config();  // the dynamic configuration, as JSON
+  void say_if_strict_mode_is_suspended();  // after a recovery, a restore or a promotion
   // Repeats the request while it conflicts with another change, which the agents also make themselves.
   Outcome<net::Response> patch_config(const std::string& patch);
   [[nodiscard]] std::string status_command() const {

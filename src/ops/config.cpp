@@ -19,6 +19,7 @@
 #include "os/files.h"
 #include "wire/archive_settings.h"
 #include "wire/config_json.h"
+#include "wire/strict_default.h"
 #include "wire/tuning_record.h"
 
 namespace pgdba::ops {
@@ -241,6 +242,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   auto current = action.fetch_config();
   if (!current) return tl::unexpected(current.error());
   *patch = omit_absent_slots(qualify_parameters(*patch, *current), *current);
+  *patch = wire::claim_strict_mode(*current, *patch);
   const bool access = affects_access(*current, *patch);
   if (access) patch = prepare_access_patch(action, *current, *patch);
   if (!patch) return tl::unexpected(patch.error());
@@ -293,7 +295,9 @@ Done config_set(Context& context, const ConfigOptions& options) {
     if (!now) return false;
     if (const auto rest = wire::diff_config(patched->json, *now); rest && rest->empty()) return true;
     const auto repeated = wire::patch_config(*now, *patch);  // other settings may have changed meanwhile
-    return repeated && !repeated->changed;
+    if (repeated && !repeated->changed) return true;
+    const auto without_default = wire::patch_config(wire::suspend_strict_default(*now), *patch);  // the leader may have applied it again
+    return without_default && !without_default->changed;
   };
   if (!action.wait_until(in_force, context.loop.after(10s)))
     return give_up(Exit::failed, "the stored configuration differs from the submitted one", "pgdba cluster config show");

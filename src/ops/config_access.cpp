@@ -21,19 +21,18 @@ wire::JsonValue json_or_null(const std::string& text) {
   return wire::parse_json_value(text).value_or(wire::JsonValue());
 }
 
-// Null if the member runs Patroni or an older pgdba.
+// Null if the member runs Patroni.
 Outcome<wire::JsonValue> fetch_access_status(ClusterAction& action, const MemberSight& member) {
   if (!member.status->pgdba) return wire::JsonValue();
   auto response = action.send(member.endpoint, "POST", std::string(wire::kAccessStatus), "", kAccessStatusTimeout);
   if (!response) return tl::unexpected(response.error());
-  if (response->status == 501) return wire::JsonValue();
   if (response->status != 200) return give_up(Exit::refused, client::message_of(*response), action.status_command());
   return json_or_null(response->body);
 }
 
 struct AccessSupport {
-  wire::JsonValue status;             // of one member, if possible one that could read etcd
-  std::vector<std::string> outdated;  // the members and poolers that do not know pgdba_access
+  wire::JsonValue status;            // of one member, if possible one that could read etcd
+  std::vector<std::string> patroni;  // the members that do not know pgdba_access
 };
 
 Outcome<AccessSupport> query_access_support(ClusterAction& action, const Sight& cluster) {
@@ -43,14 +42,9 @@ Outcome<AccessSupport> query_access_support(ClusterAction& action, const Sight& 
     auto status = fetch_access_status(action, member);
     if (!status) return tl::unexpected(status.error());
     if (status->is_null()) {
-      out.outdated.push_back(member.name);
+      out.patroni.push_back(member.name);
     } else if (out.status["poolers"].is_null() || !out.status.boolean("generated")) {
       out.status = std::move(*status);
-    }
-  }
-  if (const auto* poolers = out.status["poolers"].as_object()) {
-    for (const auto& [name, revision] : *poolers) {
-      if (revision.is_null()) out.outdated.push_back("pooler " + name);
     }
   }
   return out;
@@ -62,7 +56,7 @@ std::vector<std::string> behind_stored_config(const Sight& cluster, const Access
   const int64_t stored = support.status.integer("config_revision", INT64_MAX);
   std::vector<std::string> out;
   for (const MemberSight& member : cluster.members) {
-    if (!member.status || std::ranges::count(support.outdated, member.name) > 0) continue;
+    if (!member.status || std::ranges::count(support.patroni, member.name) > 0) continue;
     if (member.status->state == model::PgState::running && member.status->pgdba->config_revision < stored)
       out.push_back(member.name);
   }
@@ -99,8 +93,7 @@ bool affects_access(const std::string& current, const std::string& patch) {
 Outcome<std::string> prepare_access_patch(ClusterAction& action, const std::string& current, const std::string& patch) {
   const auto support = query_access_support(action, action.before);
   if (!support) return tl::unexpected(support.error());
-  // Older agents do not report it, but pgdba has a password file only for the clusters that it created.
-  const bool generated = support->status.boolean("generated", !action.deployment->files().passfile.empty());
+  const bool generated = support->status.boolean("generated");
   const std::string result = generated ? enable_given_lists(patch) : patch;
   const wire::AccessSettings before = wire::parse_access_settings(current);
   const wire::AccessSettings after = patched_access_settings(current, result);
@@ -109,13 +102,18 @@ Outcome<std::string> prepare_access_patch(ClusterAction& action, const std::stri
   };
   if (!after.problem.empty()) return refuse(after.problem, "correct the value, then run the same command again");
   const bool adds_tls = after.require_tls > before.require_tls;
-  if (generated && (adds_tls || !after.pg_hba.empty()) && !support->outdated.empty()) {
-    return refuse(fmt::format("{} would not enforce it", join(support->outdated, ", ")),
-                  "update and restart them as docs/update.md describes, then run the same command again");
+  if (generated && (adds_tls || !after.pg_hba.empty()) && !support->patroni.empty()) {
+    return refuse(fmt::format("{} would not enforce it", join(support->patroni, ", ")),
+                  "replace Patroni as docs/migrate.md describes, then run the same command again");
   }
   if (adds_tls && !support->status.boolean("has_tls")) {
     return refuse("pgdba_access.require_tls applies only to clusters created by `pgdba node`",
                   "use hostssl rules, and client_tls_sslmode in the pooler's configuration");
+  }
+  if (after.config_login && !before.config_login &&
+      !(generated && support->status.boolean("has_password") && support->patroni.empty())) {
+    return refuse("pgdba_access.config_login needs members that pgdba has configured, with a password for the REST API",
+                  "restrict the access to the REST API with a firewall or restapi.verify_client");
   }
   if (const std::string problem = conf::parse_access_rules(after.pg_hba).problem; generated && !problem.empty())
     return refuse(problem, "use rules such as \"host all app 10.0.0.0/8 scram-sha-256\"; see docs/security.md");
@@ -143,7 +141,7 @@ Outcome<void> await_access_rules(ClusterAction& action) {
                    fmt::format("the configuration is stored, but {} did not apply it in time", join(behind, ", ")),
                    "pgdba doctor" + action.target.flag());
   }
-  std::vector<std::string> unconfirmed = support->outdated;
+  std::vector<std::string> unconfirmed = support->patroni;
   for (const MemberSight& member : cluster->members) {
     if (!member.status || member.status->state != model::PgState::running) unconfirmed.push_back(member.name);
   }
@@ -165,6 +163,9 @@ void access_facts(Rest& rest, const Sight& cluster, const std::string& config, d
   if (status.boolean("generated") && rules != nullptr && !rules->empty() && !stored[wire::kAccessKey].boolean("pg_hba"))
     row.set("inactive_rules", "postgresql.pg_hba=" + wire::format_json_value(*rules, JsonStyle::compact));
   if (status.boolean("has_tls") && stored[wire::kAccessKey]["require_tls"].is_null()) row.set("tls_unset", "t");
+  if (status.boolean("generated") && status.boolean("has_password") && !status.boolean("container") &&
+      stored[wire::kAccessKey]["config_login"].is_null())
+    row.set("config_open", "t");
   facts[doctor::kAccess].push_back(std::move(row));
 }
 

@@ -55,8 +55,6 @@ ConfigVerdict check_config(ClusterAction& action, const std::vector<std::string>
     const auto report = wire::parse_json_value(response ? response->body : "").value_or(wire::JsonValue());
     if (!response) {
       skipped(asked[i], response.error().text);
-    } else if (response->status == 501) {
-      skipped(asked[i], "its version of pgdba does not support this");
     } else if (response->status != 200 || report["errors"].as_list() == nullptr) {
       skipped(asked[i], client::message_of(*response));
     } else {

@@ -34,6 +34,7 @@ Outcome<Sight> let_lead(ClusterAction& action, const Holder& leader, double time
                    action.status_command());
   }
   progress.phase(fmt::format("{} is the leader", *after->leader));
+  action.say_if_strict_mode_is_suspended();
   return *after;
 }
 
@@ -68,6 +69,27 @@ std::string why_nobody_leads(Rest& rest, const Target& target, const Sight& stat
   return told ? why_none_leads(*told, target.flag()) : std::string();
 }
 
+// etcd has no position of a stopped member, such as a former leader that waits for its voters, but its agent has. A
+// member that reports a failure might not start as the leader.
+static wire::JsonValue with_stopped_positions(wire::JsonValue recovery, const Sight& status) {
+  const auto* listed = recovery["members"].as_list();
+  if (listed == nullptr || listed->empty() || !recovery.boolean("cluster_known")) return recovery;
+  wire::JsonValue members;
+  for (wire::JsonValue entry : *listed) {
+    const MemberSight* member = status.find(entry.text("name"));
+    if (entry["lsn"].is_null() && member != nullptr && member->status && member->status->pgdba) {
+      const wire::PgdbaStatus& own = *member->status->pgdba;
+      if (own.position && own.failure.empty()) {
+        if (own.position->term != 0) entry.set("term", static_cast<int64_t>(own.position->term));
+        entry.set("timeline", static_cast<int64_t>(own.position->timeline)).set("lsn", format_lsn(own.position->lsn));
+      }
+    }
+    members.add(std::move(entry));
+  }
+  recovery.set("members", std::move(members));
+  return recovery;
+}
+
 Outcome<wire::JsonValue> fetch_recovery(ClusterAction& action) {
   auto answer = action.send(client::best_endpoint(action.before), "GET", "/recovery", "", 5s);
   if (!answer) return tl::unexpected(answer.error());
@@ -77,7 +99,7 @@ Outcome<wire::JsonValue> fetch_recovery(ClusterAction& action) {
                    "this member cannot report the members' WAL positions: it runs Patroni, or has not reached etcd yet",
                    action.status_command());
   }
-  return *told;
+  return with_stopped_positions(*told, action.before);
 }
 
 Outcome<wire::JsonValue> await_positions(ClusterAction& action) {

@@ -147,7 +147,7 @@ Outcome<void> reload_one(ClusterAction& action, const MembersOptions& options, c
   if (answer->status >= 300) return give_up(Exit::failed, message, "correct the cause, then run: " + again);
   if (answer->status == 202) {
     action.context.progress.phase(message);
-    action.progress().warn(fmt::format("{} cannot confirm the reload, because it runs Patroni or an older pgdba; check its log", name));
+    action.progress().warn(fmt::format("{} cannot confirm the reload, because it runs Patroni; check its log", name));
     return {};
   }
   const wire::JsonValue report = wire::parse_json_value(answer->body).value_or(wire::JsonValue());
@@ -245,6 +245,10 @@ Outcome<void> find_leader(ClusterAction& action, const MembersOptions& options) 
   return {};
 }
 
+void say_no_switchover(const ClusterAction& action, const std::string& leader, const std::string& why) {
+  action.progress().say(fmt::format("no switchover ({}): {} restarts in place, and writes wait for it", why, leader));
+}
+
 // True: another member leads, and `leader` has restarted as its standby. A transaction that stays open for long aborts
 // each switchover, so after one that failed the leader is left to a restart in place: else its settings wait for ever.
 Outcome<bool> hand_over(ClusterAction& action, const MembersOptions& options, const std::string& leader) {
@@ -255,6 +259,9 @@ Outcome<bool> hand_over(ClusterAction& action, const MembersOptions& options, co
   if (auto safe = check_safe_soon(action, move); !safe) {
     why = safe.error().text;
   } else if (action.before.leader == leader) {
+    why = unlogged_rows_at_risk(action);  // rows may have been written while the replicas restarted
+  }
+  if (why.empty() && action.before.leader == leader) {
     auto moved = carry_out_move(action, move);
     if (moved) return true;
     if (moved.error().exit != Exit::refused && moved.error().exit != Exit::failed) return tl::unexpected(moved.error());
@@ -262,7 +269,7 @@ Outcome<bool> hand_over(ClusterAction& action, const MembersOptions& options, co
   }
   if (auto found = find_leader(action, options); !found) return tl::unexpected(found.error());
   if (action.before.leader == leader && !left_to_restart(action.before, {leader}, true).empty()) {
-    action.progress().say(fmt::format("no switchover ({}): {} restarts in place, and writes wait for it", why, leader));
+    say_no_switchover(action, leader, why);
   }
   return false;
 }
@@ -360,23 +367,19 @@ std::string restart_question(const RestartPlan& plan) {
 }
 
 // pgdba comes first, so that each PostgreSQL starts under a guardian of the new version.
-Outcome<void> apply_restarts(ClusterAction& action, const MembersOptions& options, PendingUpdates& updates, std::vector<std::string> names) {
+Outcome<void> apply_restarts(ClusterAction& action, const MembersOptions& options, PendingUpdates& updates, std::vector<std::string> names,
+                             bool may_hand_over) {
   const auto failed = [&](Failure failure) {
     if (updates.has_services()) failure.exit = Exit::partly;
     return tl::unexpected(std::move(failure));
   };
   if (updates.has_services()) {
     if (auto done = updates.restart_services(); !done) return done;
-    // An agent of an older version did not report an outdated PostgreSQL.
-    const auto confirmed = std::exchange(names, chosen(action, options, true).value_or(names));
-    if (!std::ranges::all_of(names, [&](const std::string& name) { return std::ranges::count(confirmed, name) > 0; })) {
-      auto sure = updates.check().and_then([&] { return check_restartable(action, names); });
-      if (sure) sure = action.progress().confirm(restart_question(plan_restart(action.before, names, true)));
-      if (!sure) return failed(sure.error());
-    }
   }
   updates.report_postgres(names);
-  if (auto done = restart_as_planned(action, options, plan_restart(action.before, names, options.pending)); !done) return failed(done.error());
+  RestartPlan plan = plan_restart(action.before, names, options.pending);
+  plan.hand_over = plan.hand_over && may_hand_over;
+  if (auto done = restart_as_planned(action, options, plan); !done) return failed(done.error());
   return {};
 }
 
@@ -397,6 +400,7 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
   if (!names) return tl::unexpected(names.error());
   if (auto usable = updates.check(); !usable) return tl::unexpected(usable.error());
   std::vector<std::string> steps, questions;
+  bool may_hand_over = true;
   if (updates.has_services()) {
     steps.push_back(fmt::format("would restart with the installed pgdba: {}\n", updates.describe_services()));
     questions.push_back(fmt::format("Restart {} with the installed pgdba?", updates.describe_services()));
@@ -406,9 +410,13 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
     warn_of_missing(action, *names);
     warn_of_unlocked_primaries(action, *names, action.before.leader ? "its writes will be lost" :
                                "it will not accept writes after the restart, and may lose some if another member becomes the leader");
-    const RestartPlan plan = plan_restart(action.before, *names, options.pending);
+    RestartPlan plan = plan_restart(action.before, *names, options.pending);
     if (options.pending || !plan.leader.empty()) warn_of_omitted_members(action, *names);
-    if (plan.hand_over) warn_of_unlogged_tables(action);
+    if (const std::string risk = plan.hand_over ? unlogged_rows_at_risk(action) : ""; !risk.empty()) {
+      say_no_switchover(action, plan.leader, risk);
+      plan.hand_over = false;
+      may_hand_over = false;
+    }
     steps.push_back(fmt::format("would restart {}\n", plan.describe()));
     questions.push_back(restart_question(plan));
   }
@@ -422,7 +430,7 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
     if (auto sure = context.progress.confirm(join(questions, " ")); !sure) return tl::unexpected(sure.error());
     context.progress.restart_clock();
     if (auto same = check_selected_leader(action, options); !same) return tl::unexpected(same.error());
-    if (auto done = apply_restarts(action, options, updates, *names); !done) return tl::unexpected(done.error());
+    if (auto done = apply_restarts(action, options, updates, *names, may_hand_over); !done) return tl::unexpected(done.error());
   }
   if (auto verified = updates.verify(); !verified) return tl::unexpected(verified.error());
   if (options.pending && options.members.empty() && options.role.empty() && !steps.empty() && !context.progress.dry_run()) {
@@ -468,7 +476,6 @@ Done reinit(Context& context, const MembersOptions& options) {
   }
   if (!action.before.leader_answers && !from_remote)
     return give_up(Exit::refused, "there is no running leader to clone from", action.status_command());
-  if (auto safe = from_remote ? Outcome<void>() : action.deployment->check_reinit(*action.before.leader); !safe) return tl::unexpected(safe.error());
   warn_of_unlocked_primaries(action, *names, "its writes will be lost");
   if (context.progress.dry_run()) {
     context.progress.plan(

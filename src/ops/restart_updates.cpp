@@ -42,8 +42,7 @@ PendingUpdates::PendingUpdates(ClusterAction& action, const MembersOptions& opti
   refresh();
   for (const auto& entry : survey_.entries) {
     const wire::ProgramState& state = entry.state;
-    if (state.outdated && state.program != "postgres" && state.manual_restart.empty() && selected(state.host))
-      services_.push_back(entry);
+    if (state.outdated && state.program != "postgres" && selected(state.host)) services_.push_back(entry);
   }
   // A faulty executable fails first where that does the least harm. Supervisors come last, because until then they
   // restart a service that crashes with the previous executable.
@@ -159,12 +158,9 @@ Outcome<void> PendingUpdates::verify() {
   for (const wire::ProgramState& state : survey_.states()) {
     if (!state.draining.empty())
       progress.say(fmt::format("{}: the previous process serves its clients until they disconnect", state.label()));
-    if (!state.outdated || (!applied && state.manual_restart.empty())) continue;
+    if (!state.outdated || !applied) continue;
     report_.remaining.push_back(state);
-    progress.warn(state.manual_restart.empty()
-                      ? fmt::format("{} is still outdated: {}", state.label(), retry_command())
-                      : fmt::format("{} is too old for an online restart; when its clients can be disconnected: {}",
-                                    state.label(), state.manual_restart));
+    progress.warn(fmt::format("{} is still outdated: {}", state.label(), retry_command()));
   }
   report_.unchecked = survey_.unchecked;
   for (const auto& [host, reason] : survey_.unchecked) {

@@ -82,9 +82,6 @@ Done reload_agents(ClusterAction& action, const deploy::PasswordStore& store, co
     if (answer->status >= 300)
       return give_up(Exit::partly, fmt::format("could not reload {}: {}", member.name, client::message_of(*answer)),
                      action.status_command());
-    if (member.status->pgdba && !member.status->pgdba->agent_login)
-      action.progress().warn(
-          fmt::format("{} runs an older pgdba, which reads passwords only when its agent starts", member.name));
   }
   const auto accepted = [&](const Sight& status) {
     return std::ranges::none_of(status.members, [&](const MemberSight& member) {

@@ -18,6 +18,7 @@ namespace {
 
 constexpr Duration kRoleChangeTimeout = 120s;
 constexpr Duration kPositionReportTime = 3s;
+constexpr Duration kLastSegmentTimeout = 45s;
 
 // Only values that differ from `before` are checked. Empty: there is no error.
 std::string standby_section_error(const wire::JsonValue& before, const wire::JsonValue& after) {
@@ -72,6 +73,21 @@ std::string discarded_wal_warning(const ClusterAction& action, const MemberSight
       "delay, and only if {0} has the data to keep, {2}run: pgdba cluster failover{3} --candidate {0}{4}",
       member.name, wal == MemberWal::ahead ? "has" : "may have", preparation, action.target.flag(),
       wal == MemberWal::ahead ? "" : " --allow-data-loss");
+}
+
+// Without a remote host, the standby leader starts only when it has archived its last segment or has given up waiting
+// (pg/archive/demoted_wal.h). The other cluster must not be promoted before.
+void await_last_segment(ClusterAction& action) {
+  const auto reading = wire::parse_dynamic_config(action.fetch_config().value_or(""));
+  if (!reading || !reading->config.standby_cluster || !reading->config.standby_cluster->conn_urls.empty()) return;
+  const auto started = action.wait_until([](const Sight& status) { return status.leader_answers; },
+                                         action.context.loop.after(kLastSegmentTimeout));
+  const auto is_about_archiving = [](const std::string& warning) {
+    return warning.find("not archived yet") != std::string::npos;
+  };
+  if (started && std::ranges::none_of(started->warnings, is_about_archiving)) return;
+  action.progress().warn("the last WAL may not be archived yet; before you promote the other cluster, check: " +
+                         action.status_command());
 }
 
 }  // namespace
@@ -174,6 +190,7 @@ Outcome<void> await_role_change(ClusterAction& action, RoleChange change) {
                                demotion ? "demotion" : "promotion"),
                    action.status_command());
   }
+  if (demotion) await_last_segment(action);
   warn_of_abandoned_archive(action, *after);
   action.context.progress.phase(
       fmt::format("{} is the {}", after->leader.value_or(""), demotion ? "standby leader" : "primary"));

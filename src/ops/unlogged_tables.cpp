@@ -2,6 +2,9 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <ranges>
+
 #include "base/text.h"
 #include "ops/diagnosis/ask_postgres.h"
 
@@ -11,43 +14,77 @@ namespace {
 
 constexpr size_t kUnloggedTablesShown = 5;
 constexpr Duration kUnloggedLookup = 3s;
+constexpr Duration kUnloggedRowsLookup = 30s;
 constexpr const char* kDatabasesQuery =
-    "SELECT datname AS name FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1";
-constexpr const char* kUnloggedQuery =
-    "SELECT oid::regclass AS name FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r' ORDER BY oid LIMIT 6";
+    "SELECT datname AS name FROM pg_database WHERE datname <> 'template0' AND datconnlimit <> -2 "
+    "ORDER BY NOT datallowconn, 1";
+constexpr std::string_view kUnloggedQuery =
+    "SELECT oid::regclass AS name FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r' ORDER BY oid";
 
-Result<std::vector<std::string>> find_unlogged_tables(ClusterAction& action, deploy::ConnectionInfo leader) {
-  net::Loop& loop = action.context.loop;
-  const BootTime deadline = loop.after(kUnloggedLookup);
-  const auto names = [&](const char* sql) -> Result<std::vector<std::string>> {
-    if (loop.now() >= deadline) return fail(Errc::timeout, "there are too many databases");
-    const Told result = query_each(loop, {leader}, {kUntrackedSession, sql}, kUnloggedLookup).at(0);
-    const std::optional<net::Rows>& rows = result.answers.at(1);
-    if (!rows) return fail(Errc::unavailable, result.problem);
+// Runs queries that return a column `name` in the databases of the leader, within one deadline.
+class LeaderDatabases {
+ public:
+  LeaderDatabases(ClusterAction& action, Duration timeout)
+      : loop_(action.context.loop),
+        leader_(
+            inspection_connection(*action.deployment, action.before,
+                                  static_cast<size_t>(action.before.leader_sight() - action.before.members.data()))),
+        deadline_(loop_.after(timeout)) {}
+
+  void use(const std::string& database) { leader_.target.dbname = database; }
+
+  Result<std::vector<std::string>> names(std::vector<std::string> queries) {
+    if (loop_.now() >= deadline_) return fail(Errc::timeout, "there are too many databases");
+    // A policy must raise an error instead of hiding rows.
+    queries.insert(queries.begin(), fmt::format("SET row_security = off; {}", kUntrackedSession));
+    const Told result = query_each(loop_, {leader_}, queries, std::max<Duration>(deadline_ - loop_.now(), 1s)).at(0);
     std::vector<std::string> out;
-    for (size_t row = 0; row < rows->size(); ++row) out.push_back(text_at(*rows, row, "name"));
+    for (const std::optional<net::Rows>& rows : result.answers | std::views::drop(1)) {
+      if (!rows) return fail(Errc::unavailable, result.problem);
+      for (size_t row = 0; row < rows->size(); ++row) out.push_back(text_at(*rows, row, "name"));
+    }
     return out;
-  };
-  auto databases = names(kDatabasesQuery);
+  }
+
+ private:
+  net::Loop& loop_;
+  deploy::ConnectionInfo leader_;
+  BootTime deadline_;
+};
+
+// Stops at the first database that brings the result to `enough` tables.
+Result<std::vector<std::string>> find_unlogged_tables(LeaderDatabases leader, bool only_with_rows, size_t enough) {
+  auto databases = leader.names({kDatabasesQuery});
   if (!databases) return databases;
   std::vector<std::string> tables;
   for (const std::string& database : *databases) {
-    leader.target.dbname = database;
-    auto found = names(kUnloggedQuery);
+    leader.use(database);
+    auto found = leader.names({std::string(kUnloggedQuery)});
+    if (found && !found->empty() && only_with_rows) {
+      std::vector<std::string> probes;
+      for (const std::string& table : *found)
+        probes.push_back(fmt::format("SELECT {}::text AS name FROM ONLY {} LIMIT 1", net::quote_literal(table), table));
+      found = leader.names(std::move(probes));
+    }
     if (!found) return tables.empty() ? found : tables;
     for (const std::string& table : *found) tables.push_back(fmt::format("{}.{}", database, table));
-    if (tables.size() > kUnloggedTablesShown) break;
+    if (tables.size() >= enough) break;
   }
   return tables;
 }
 
 }  // namespace
 
+std::string unlogged_rows_at_risk(ClusterAction& action) {
+  if (action.before.standby_cluster() || action.before.leader_sight() == nullptr) return {};
+  const auto tables = find_unlogged_tables(LeaderDatabases(action, kUnloggedRowsLookup), true, 1);
+  if (!tables) return "could not check whether it would empty unlogged tables: " + tables.error().text;
+  return tables->empty() ? "" : "it would empty the unlogged table " + tables->front();
+}
+
 void warn_of_unlogged_tables(ClusterAction& action) {
-  const Sight& status = action.before;
-  if (!status.leader_answers || status.standby_cluster()) return;
-  const auto index = static_cast<size_t>(status.leader_sight() - status.members.data());
-  auto tables = find_unlogged_tables(action, inspection_connection(*action.deployment, status, index));
+  if (!action.before.leader_answers || action.before.standby_cluster()) return;
+  auto tables = find_unlogged_tables(LeaderDatabases(action, kUnloggedLookup), false, kUnloggedTablesShown + 1);
   if (!tables) return action.progress().say("unlogged tables will be emptied; could not check whether there are any");
   if (tables->empty()) return;
   const bool more = tables->size() > kUnloggedTablesShown;

@@ -118,7 +118,9 @@ Result<Fd> connect_to_control(const ProcessId& process) {
   } else if (const auto peer = peer_credentials(socket); peer && peer->pid == process.pid) {
     return socket;
   }
-  return fail(Errc::not_found, fmt::format("process {} does not support an online restart", process.pid));
+  return fail(
+      Errc::not_found,
+      fmt::format("process {} does not support an online restart; stop the cluster and start it again", process.pid));
 }
 
 void RestartRequest::reply(const Result<void>& result) const {

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "pool/closer.h"
+#include "pool/recovery/recovery_driver.h"
 #include "pool/registry.h"
 #include "pool/servers/assignment.h"
 #include "pool/servers/connector.h"
@@ -32,11 +33,40 @@ void Admin::retire_servers(Pool& pool, std::string_view why) {
         unused.push_back(&server);
         continue;
       }
-      server.close_when_free = true;
-      if (server.close_reason.empty()) server.close_reason = why;
+      recall(server, why);
     }
   }
   for (Server* server : unused) use<Closer>().close_server(*server, why);
+}
+
+void Admin::retire(Server& server, std::string_view why) {
+  use<Closer>().retire(server, why);
+  if (!server.dead) recall(server, why);
+}
+
+// Also for a client that is not pinned yet, because its running transaction may pin it.
+void Admin::recall(Server& server, std::string_view why) {
+  server.close_when_free = true;
+  if (server.close_reason.empty()) server.close_reason = why;
+  const Client* client = server.client;
+  if (client != nullptr && !client->session_mode && !client->replication && !server.recall.is_linked())
+    recalled_.push_back(server);
+}
+
+bool Admin::is_due_for_recall(const Server& server) {
+  const Client* client = server.client;
+  if (!server.recall.is_linked() || client == nullptr || client->recovery) return false;
+  // The pin for a pending signal ends by itself.
+  return (client->session.pins & ~trace::signaled) != 0 && client->pass == 0 && server.pass == 0 &&
+         server.internal_query == InternalQuery::none && server.ours.hidden == 0 && server.requests.clean() &&
+         server.transaction.status() == 'I';
+}
+
+void Admin::progress() {
+  // Closed servers are freed, and thereby leave the list, only afterwards.
+  for (Server& server : recalled_) {
+    if (is_due_for_recall(server)) use<RecoveryDriver>().server_lost(server, LossCause::superseded, std::string(server.close_reason));
+  }
 }
 
 void Admin::pause(std::string_view database) {
@@ -162,7 +192,14 @@ RemainingServers Admin::remaining(std::string_view database) const {
 
 void Admin::pause_all(bool paused) {
   use<WorkerState>().paused = paused;
-  if (paused) return;
+  if (paused) {
+    for (const auto& pool : use<Registry>().pools()) {
+      for (Server& server : pool->assigned) {
+        if (server.client != nullptr && !server.client->session_mode && !server.replication) recall(server, "pause mode");
+      }
+    }
+    return;
+  }
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {  // a pool may be added meanwhile
     use<Assignment>().serve_queue(*use<Registry>().pools()[i]);
     use<Connector>().open_servers(*use<Registry>().pools()[i]);

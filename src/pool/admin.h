@@ -2,14 +2,16 @@
 // stands for all databases, except in set_disabled().
 //
 // Invariant: a paused database assigns no server. PAUSE and RECONNECT close an assigned server only after its release,
-// except for replication connections and with server_fast_close.
+// except for replication connections, with server_fast_close, and between the transactions of a pinned client. After
+// PAUSE, RECONNECT or a change of its database entry, a pinned client begins no transaction on its old server: as after
+// a switchover, its session is recovered or it is disconnected.
 #pragma once
 
 #include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Admin : Component<Assignment, Closer, Connector, Registry, WorkerSharing, WorkerState> {
+class Admin : Component<Assignment, Closer, Connector, RecoveryDriver, Registry, WorkerSharing, WorkerState> {
  public:
   using Component::Component;
   void pause(std::string_view database);
@@ -26,10 +28,22 @@ class Admin : Component<Assignment, Closer, Connector, Registry, WorkerSharing, 
   void pause_all(bool paused);
   void close_waiting(const CloseReason& reason);
   void close_all_clients(const CloseReason& reason);
-  bool drop_pool(Pool& pool);  // false: it is still in use
+  bool drop_pool(Pool& pool);                         // false: it is still in use
+  void retire(Server& server, std::string_view why);  // its database entry or host name leads elsewhere now
+
+  // True: progress() takes this server from its pinned client at the end of the round.
+  [[nodiscard]] static bool is_due_for_recall(const Server& server);
+  [[nodiscard]] bool idle() const { return recalled_.empty(); }
+  void progress();
 
  private:
   void retire_servers(Pool& pool, std::string_view why);
+  void recall(Server& server, std::string_view why);
+
+  // Assigned servers that their clients cannot keep by being pinned.
+  boost::intrusive::list<Server, boost::intrusive::member_hook<Server, Hook, &Server::recall>,
+                         boost::intrusive::constant_time_size<false>>
+      recalled_;
 };
 
 }  // namespace pgdba::pool

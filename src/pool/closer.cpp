@@ -15,6 +15,7 @@
 #include "pool/servers/replica_reads.h"
 #include "pool/servers/server_picker.h"
 #include "pool/servers/worker_sharing.h"
+#include "pool/session/pin_slots.h"
 #include "pool/session/session_tracker.h"
 #include "wire/pg_build.h"
 
@@ -67,6 +68,7 @@ void Closer::close_client(Client& client, const CloseReason& reason) {
     SessionTracker::leave_behind(
         *server, client.session.pins | (asked || outstanding ? 0 : use<SessionTracker>().unknown_of(*server)));
   if (client.session.pins != 0) use<SessionTracker>().pin(client, 0);
+  return_pin_slot(client, ledger_);
   if (client.pool != nullptr) --client.pool->clients;
   if (client.counted) directory_.forget_client(client, *client.pool->database);
   if (client.owns_pid) ledger_.release_pid(static_cast<uint32_t>(client.cancel_key >> 32));
@@ -77,9 +79,10 @@ void Closer::close_client(Client& client, const CloseReason& reason) {
   host_.close(client);
   use<Registry>().free_later(client);
   client.all.unlink();
-  if (server == nullptr && client.session.draw != 0) use<ServerPicker>().client_closed(client);
+  if (server == nullptr && client.last_server != 0) use<ServerPicker>().client_closed(client);
   if (server == nullptr) return;
   server->client = nullptr;
+  server->left.in_use_until = 0;
   server->parting.cut_off = client.pass != 0;
   if (client.session_mode) server->left.reset_due = true;
   if (asked) {
@@ -106,11 +109,12 @@ void Closer::close_server(Server& server, std::string_view why) {
   use<CancelRequests>().end_cancels(server.id);
   --pool.servers;
   if (server.state == ServerState::connecting || server.state == ServerState::login) --pool.connecting;
-  ledger_.give_server(pool);
+  use<Connector>().server_closed(server);
   Client* client = server.client;
   const InternalQuery query = server.internal_query;  // no request of the client is sent before these
   const bool unsent = client != nullptr && (query == InternalQuery::login || query == InternalQuery::position ||
-                                            query == InternalQuery::inquiry || query == InternalQuery::catalog);
+                                            query == InternalQuery::inquiry || query == InternalQuery::catalog ||
+                                            query == InternalQuery::handover);
   server.client = nullptr;
   if (client != nullptr && client->pass != 0) server.parting.cut_off = true;
   // After a partial message, Terminate would be read as the rest of it, and could complete a Query.
@@ -149,6 +153,12 @@ CloseReason Closer::close_reason_of(const Server& server) const {
   }
   if (server.term < route(server.pool->database->route).term) {
     return {.sqlstate = "57P01", .text = "the primary has moved, and this session cannot follow it: connect again"};
+  }
+  if (server.recall.is_linked()) {
+    return {.sqlstate = "57P01",
+            .text =
+                "the pooler was paused or reconfigured, and this session cannot move to another server connection: "
+                "connect again"};
   }
   return {.sqlstate = "08006", .text = "server conn crashed?"};
 }

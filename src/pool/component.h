@@ -14,11 +14,14 @@ class Admission;
 class Assignment;
 class Batch;
 class CancelRequests;
+class CanceledCommits;
 class CatalogReader;
 class ClientAuthenticator;
 class Closer;
+class CommitConfirmer;
 class CommitGuard;
 class ConnectFailures;
+class ConnectionSlots;
 class Connector;
 class Dispatcher;
 class FunctionCalls;
@@ -41,6 +44,7 @@ class ServerAuthenticator;
 class ServerKind;
 class ServerPicker;
 class ServerVerifier;
+class SessionReset;
 class SessionSettings;
 class SessionTracker;
 class StartupResets;
@@ -80,6 +84,9 @@ class Environment {
   }
   [[nodiscard]] bool checks_logins(const Pool& pool) const {
     return settings_.check_logins && tracking_of(pool) != Tracking::off;
+  }
+  [[nodiscard]] bool resets_servers(const Client& client) const {
+    return settings_.reset_servers && client.session.tracking != Tracking::off;
   }
   // The value that the client has set. Null: the server's default applies.
   [[nodiscard]] const std::string* own_value(const ParameterSet& set, std::string_view name) const;

@@ -9,6 +9,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -18,11 +19,14 @@
 #include "pool/login/login_query.h"
 #include "pool/prepared/statements.h"
 #include "pool/recovery/guarded_transaction.h"
+#include "pool/relay/cancel_overlap.h"
 #include "pool/relay/requests.h"
 #include "pool/relay/transaction.h"
+#include "pool/servers/server_limit.h"
 #include "pool/servers/share.h"
 #include "pool/session/parameter_reports.h"
 #include "pool/session/parameters.h"
+#include "pool/session/reset_script.h"
 #include "pool/session/restore_attempts.h"
 #include "pool/session/session.h"
 #include "pool/session/session_query.h"
@@ -80,7 +84,7 @@ enum class ClientState : uint8_t {
 enum class ServerState : uint8_t { connecting, login, idle, busy, active };
 
 // The query that a busy or newly assigned server runs for the pooler. No client receives its responses.
-enum class InternalQuery : uint8_t { none, verify, connect_query, check, reset, parameters, session, login, position, inquiry, catalog, identify };
+enum class InternalQuery : uint8_t { none, verify, connect_query, check, reset, handover, parameters, session, login, position, inquiry, catalog, identify, confirmation };
 
 struct Conn {
   explicit Conn(bool client) : is_client(client) {}
@@ -194,11 +198,8 @@ struct OwnQueries {
 
 // What clients have left in a server's session, or may have.
 struct Leftovers {
-  static constexpr size_t kSeveralSettings = 2;  // as `function_plans`: they suit no client
-
   bool reset_due = false;                 // a session has ended there
   bool unclean = false;                   // it has state that the next client must not see
-  bool foreign_plans = false;             // functions have cached constants under another client's settings
   bool stranger = false;                  // what it remembers of sequences is another client's
   bool drawn = false;                     // by the texts it may remember anything of them
   bool undone = false;                    // a RESET may have taken what its client's startup packet has set
@@ -206,20 +207,20 @@ struct Leftovers {
   bool firmly_reserved = false;           // also against clients that would have to wait
   uint32_t draw = 0, reserved_draw = 0;   // draw_key() in this transaction, and of the reservation
   TimePoint reserved_until = 0;           // for the last client (server_picker.h)
+  TimePoint in_use_until = 0;             // the last client counts as active
   std::optional<std::string> temp_buffers;  // the session's own value when it first used a temporary table; empty: none
-  size_t function_plans = 0;              // ParserSettings::hash under which functions have run; 0: none have
   uint64_t last_client = 0;               // its id
   Traces traces;                          // what the client's statements may have left since it was last known
   std::unique_ptr<SessionQuery> query;    // with InternalQuery::session
   Traces asked;                           // the traces that have caused this query
   References wanted;                      // names whose definitions are read before that query
-  UncheckedCalls unchecked;
+  TransactionCalls calls;
   TransactionTexts texts;
-  uint32_t plan_kinds = 0;                // of trace::parsing, those that affect the plans of its unchecked calls
   bool defines = false;                   // its transaction has run DDL
   bool hinders_queries = false;           // the session query has to override settings
   size_t session_queries = 0;
   std::vector<std::string> prepared_checks;  // the texts of the session queries that it has prepared
+  std::set<std::string> placeholders;        // custom parameters that it has accepted (placeholders.h)
   std::vector<Setting> kept;              // the settings that this query does not read
 };
 
@@ -263,6 +264,7 @@ struct Server : Conn {
   ServerState state = ServerState::connecting;
   InternalQuery internal_query = InternalQuery::none;
   bool copying = false;
+  TimePoint copied_at = 0;  // data of a COPY last passed, in either direction; query_timeout counts from there
   Transaction transaction;
   GuardedTransaction guard;
   Parting parting;
@@ -270,10 +272,13 @@ struct Server : Conn {
   LastCheck check;
   bool being_canceled = false;  // a cancel request for it is on its way: it is not reused
   bool cancel_again = false;    // another one came meanwhile
+  bool beyond_limits = false;   // opened for a confirmation (commit_confirmer.h); the ledger does not count it
+  CancelOverlap overlap;
   Naming naming;
   bool replication = false;     // for one client only, with which it ends
   ServerTraits traits;
   Leftovers left;
+  ResetState reset;
   OwnQueries ours;
   Pool* pool = nullptr;
   Client* client = nullptr;
@@ -285,6 +290,8 @@ struct Server : Conn {
   std::shared_ptr<Catalog> catalog;                           // null until CatalogReader::catalog_of()
   std::unique_ptr<CatalogReading> reading;                    // with InternalQuery::catalog or InternalQuery::session
   std::unique_ptr<Orphan> orphan;
+  std::unique_ptr<ConfirmationQuery> confirmation;            // with InternalQuery::confirmation
+  ConfirmationWait confirmation_wait;
   RoleIdentity role;
   bool outdated = false;                                      // a new session of its role would begin differently
   ServerStatements statements;
@@ -299,6 +306,9 @@ struct Server : Conn {
   std::string close_reason;  // with close_when_free
   TimePoint since = 0;       // in this state
   Hook list;                 // in one list of its pool
+  Hook recall;               // in the list of Admin
+  Hook confirmation_list;    // in a list of CommitConfirmer
+  std::unique_ptr<Slot> slot;  // null: no limit applies (connection_slots.h)
 };
 
 using ClientQueue = boost::intrusive::list<Client, boost::intrusive::member_hook<Client, Hook, &Client::queue>,
@@ -332,6 +342,7 @@ struct Failure {
   bool from_server = false;  // PostgreSQL said so, in an ErrorResponse
   bool transient = false;    // idle servers are making room
   size_t credentials = 0;    // a hash of the credentials that were rejected; 0: the reason is another one
+  TimePoint hba_since = 0;   // pg_hba.conf of a leader that may admit clients has rejected each attempt since then
 };
 
 struct LoggedFailure {
@@ -355,6 +366,7 @@ struct PoolAccess {
   bool setting_functions = true;  // set_config(), current_setting() and pg_show_all_settings()
   bool transaction_ids = true;    // pg_current_xact_id() and pg_current_xact_id_if_assigned()
   bool doubts_server = false;     // server_kind.h: a new connection begins with SELECT 1
+  ResetMethod reset = ResetMethod::query;
   size_t other_server = 0;        // a hash of its version if it is not PostgreSQL; with several workers, see PoolShare
 
   [[nodiscard]] CatalogAccess catalogs(TimePoint now) const { return now < reduced_until ? reduced_to : CatalogAccess::tables; }
@@ -376,8 +388,6 @@ struct PoolAccess {
 struct PoolCatalog {
   bool polls = false;
   bool has_calls = false;
-  bool keeps_baseline = false;    // for transaction recovery
-  uint64_t assignments = 0;       // at the last tick
   TimePoint unreadable_until = 0;
   std::shared_ptr<Catalog> last;  // outlives the servers of a lost primary
 };
@@ -396,7 +406,6 @@ struct PoolTimes {
   TimePoint crowded_at = 0;         // PostgreSQL began to refuse its connections as too many; 0: it does not
   TimePoint full_until = 0;         // no server can be opened
   TimePoint tcp_until = 0;          // a Unix socket has failed
-  TimePoint sequences_until = 0;    // its clients are expected to call lastval() or currval()
 };
 
 // Servers of one database entry under one identity.
@@ -430,6 +439,7 @@ struct Pool {
   std::optional<KnownKeys> keys;  // with which the last login worked
   PoolShare* share = nullptr;    // null: there is only one worker
   Published shown;
+  std::unique_ptr<SlotRequest> slot_request;  // null: it does not wait for a slot (connection_slots.h)
   bool asked = false;            // another worker, for a server; it has not answered
   int pinned = 0;                // servers that a client keeps, of this worker
   int to_trade = 0;              // idle servers that may still make room for one at the candidate of a switchover
@@ -455,6 +465,8 @@ inline void note_loss(Pool& pool) {
 inline bool names_in_doubt(const Server& server) {
   return server.requests.unsure() || ((server.naming.looks || server.naming.forgets) && !server.requests.empty());
 }
+// A cancel request or a signal would hit one of the pooler's queries. The end of a reset is not reported separately.
+inline bool runs_hidden_query(const Server& server) { return server.ours.hidden > (server.reset.pipeline.pending() ? 1 : 0); }
 // The ID that the console shows. As in PgBouncer, it has 31 bits.
 inline uint64_t shown_id(const Conn& conn) { return conn.id & 0x7fffffff; }
 

@@ -26,6 +26,8 @@ void Core::derived(Conn& for_whom, const Result<wire::ScramKeys>& keys) {
 
 void Core::tidy() {
   if (!components_->signals.idle()) [[unlikely]] components_->signals.progress();
+  if (!components_->confirmer.idle()) [[unlikely]] components_->confirmer.progress();
+  if (!components_->admin.idle()) [[unlikely]] components_->admin.progress();
   if (!components_->recoveries.idle()) [[unlikely]] components_->recoveries.progress();
   if (components_->registry.has_dead()) components_->registry.free_dead();
 }
@@ -43,7 +45,7 @@ void Core::server_connected(Server& server) { components_->server_auth.server_co
 void Core::server_input(Server& server, std::string_view bytes) { components_->dispatcher.server_input(server, bytes); }
 void Core::server_lost(Server& server, std::string_view why) { components_->closer.server_lost(server, why); }
 void Core::close_server(Server& server, std::string_view why) { components_->closer.close_server(server, why); }
-void Core::retire(Server& server, std::string_view why) { components_->closer.retire(server, why); }
+void Core::retire(Server& server, std::string_view why) { components_->admin.retire(server, why); }
 bool Core::interrupt(Server& server, std::string_view why) { return components_->recoveries.take_over(server, LossCause::superseded, why); }
 void Core::log_attempt(Server& server, LogLevel level, std::string text, bool names_it) {
   components_->failures.log_attempt(server, level, std::move(text), names_it);
@@ -60,7 +62,7 @@ void Core::adopt(Transfer transfer, Pool& pool) { components_->sharing.adopt(std
 void Core::refused(Pool& pool) { components_->sharing.refused(pool); }
 void Core::make_way(std::string_view server_database) { components_->connector.make_way(server_database); }
 int Core::give_way(const Crowding& crowding) { return components_->connector.give_way(crowding); }
-void Core::run(const WorkerTask& task) { task({components_->signals, components_->replica_reads}); }
+void Core::run(const WorkerTask& task) { task({components_->signals, components_->replica_reads, components_->slots}); }
 Pool& Core::pool_for(Database& database, const std::string& server_user, const User* user) {
   return components_->registry.pool_for(database, server_user, user);
 }

@@ -60,6 +60,8 @@ class Directory {
   virtual bool leads_to_primary(std::string_view /*name*/) const { return true; }
   // Its entry in [users]; null: none.
   virtual const User* settings_of(std::string_view user) = 0;
+  // False: no entry in [users] has a client_idle_timeout.
+  [[nodiscard]] virtual bool has_user_idle_timeouts() const { return true; }
   virtual Method method_for(const Client& client, std::string_view database, std::string_view user) = 0;
 
   // What is stored for this user. `pending`: Core::secret_found() follows, also when nothing is found.
@@ -100,8 +102,15 @@ class Directory {
   // Its answer, one row. Empty: it is; else why not.
   virtual std::string judge(const Server& server, const std::vector<std::optional<std::string>>& row) = 0;
 
+  // Where Host::connect() would lead a server with this Server::member now. Empty: not known.
+  virtual std::string next_address(const Pool& /*pool*/, const std::string& /*member*/) { return {}; }
+  virtual PoolerDemand pooler_demand() { return {}; }
+
   // For a pool of Route::replica or Route::any. Nothing preferred: any server will do.
   virtual ReadMembers read_members(const Pool& /*pool*/) { return {}; }
+
+  // Whether this member is the leader and has stopped blocking clients (G4). Nothing: it leads, but that is not known.
+  virtual std::optional<bool> admits_clients(const std::string& /*member*/) { return false; }
 
   virtual CrashReport crash_report(const std::string& /*member*/, uint32_t /*backend_pid*/) { return CrashReport::unavailable; }
 

@@ -23,6 +23,7 @@ struct Server;
 struct Pool;
 struct Transfer;
 class BackendSignals;
+class ConnectionSlots;
 class ReplicaReads;
 
 struct Slice {
@@ -44,6 +45,7 @@ struct Crowding {
 struct WorkerTargets {
   BackendSignals& signals;
   ReplicaReads& replica_reads;
+  ConnectionSlots& slots;
 };
 using WorkerTask = std::function<void(WorkerTargets)>;
 

@@ -16,8 +16,17 @@ class Ledger {
   enum class Verdict : uint8_t { taken, pool_full, others_full };
   virtual Verdict take_server(const Pool& pool, int limit) = 0;
   virtual void give_server(const Pool& pool) = 0;
+  // The same for all callers with an address of Directory::next_address().
+  virtual std::shared_ptr<ServerLimit> limit_of(const std::string& /*address*/) {
+    return std::make_shared<ServerLimit>();
+  }
+  [[nodiscard]] virtual size_t workers() const { return 1; }
   virtual PoolShare* share(const Pool& pool) = 0;  // null: there is only one worker
   virtual void drop_share(const Pool& /*pool*/) {}
+  // Counts one more pinned server, unless its database or user would have no shared one left.
+  enum class PinVerdict : uint8_t { taken, last_of_database, last_of_user };
+  virtual PinVerdict take_pin(const Pool& /*pool*/) { return PinVerdict::taken; }
+  virtual void give_pin(const Pool& /*pool*/) {}
   // The process IDs that clients receive at login. claim_pid() fails for one that is in use.
   virtual bool claim_pid(uint32_t /*pid*/, size_t /*worker*/) { return true; }
   virtual void release_pid(uint32_t /*pid*/) {}

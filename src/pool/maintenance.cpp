@@ -14,8 +14,10 @@
 #include "pool/relay/cancel.h"
 #include "pool/servers/assignment.h"
 #include "pool/servers/cluster_state.h"
+#include "pool/servers/connection_slots.h"
 #include "pool/servers/connector.h"
 #include "pool/servers/primary_refusal.h"
+#include "pool/servers/queue_order.h"
 #include "pool/servers/worker_sharing.h"
 
 namespace pgdba::pool {
@@ -41,6 +43,7 @@ void Maintenance::tick() {
     if (database->forced_user) use<Registry>().pool_for(*database, *database->forced_user, directory_.settings_of(*database->forced_user));
   }
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) tick_pool(*use<Registry>().pools()[i]);  // a pool may be added meanwhile
+  use<ConnectionSlots>().tick();
   tick_clients();
   use<CancelRequests>().tick();
   use<Orphans>().tick();
@@ -68,7 +71,18 @@ void Maintenance::tick_pool(Pool& pool) {
   }
 }
 
-// The queues are in order of arrival, so only their heads are tested.
+// Behind the recovering clients, a queue is in order of arrival.
+void Maintenance::close_overdue(ClientQueue& queue, TimePoint from, Micros limit, const CloseReason& reason) {
+  for (auto at = queue.begin(); at != queue.end();) {
+    if (timed_out(at->pool, std::max(at->request_at, from), limit)) {
+      use<Closer>().close_client(*at, reason);
+      at = queue.begin();
+    } else if (!goes_first(*at++)) {
+      return;
+    }
+  }
+}
+
 void Maintenance::tick_queues(Pool& pool) {
   const Micros wait_limit = pool.user_settings != nullptr && pool.user_settings->query_wait_timeout
                                 ? *pool.user_settings->query_wait_timeout
@@ -90,28 +104,25 @@ void Maintenance::tick_queues(Pool& pool) {
   for (ClientQueue* queue : {&pool.waiting, &pool.sessions, &pool.logins, &pool.replicas}) {
     const bool is_in = queue == &pool.waiting || queue == &pool.sessions;
     while (state.rejects && !queue->empty()) use<Closer>().close_client(queue->front(), {.sqlstate = is_in ? "08006" : "57P03", .text = why});
-    while (hold_ends_first && !queue->empty() && timed_out(&pool, queue->front().request_at, hold)) {
+    if (hold_ends_first && !queue->empty()) {
       // The statement has not been sent. Drivers reconnect after 08006. At login, libpq tries its next host only after 57P03.
       const std::string text = "no primary is available: " + why + " (failover_hold_timeout)";
-      use<Closer>().close_client(queue->front(), {.sqlstate = is_in ? "08006" : "57P03", .text = text});
+      close_overdue(*queue, state.held_since, hold, {.sqlstate = is_in ? "08006" : "57P03", .text = text});
     }
-    while (!queue->empty() && timed_out(&pool, queue->front().request_at, wait_limit)) {
-      use<Closer>().close_client(queue->front(), {.text = "query_wait_timeout"});
-    }
+    close_overdue(*queue, 0, wait_limit, {.text = "query_wait_timeout"});
     while (!is_in && !queue->empty() && timed_out(&pool, queue->front().connected_at, settings_.client_login_timeout)) {
       use<Closer>().close_client(queue->front(), {.text = "client_login_timeout (server down)"});
     }
   }
   // As in PgBouncer, the global query_timeout also applies to waiting clients, and that of a user does not.
   for (ClientQueue* queue : {&pool.waiting, &pool.sessions, &pool.logins}) {
-    while (!queue->empty() && timed_out(&pool, queue->front().request_at, settings_.query_timeout)) {
-      use<Closer>().close_client(queue->front(), {.text = "query_timeout"});
-    }
+    close_overdue(*queue, 0, settings_.query_timeout, {.text = "query_timeout"});
   }
   for (ClientQueue* queue : {&pool.waiting, &pool.sessions}) {
     for (Client& client : *queue) {
-      if (!over(client.request_at, now(), settings_.query_wait_notify)) break;
-      if (client.notified || client.own) continue;
+      const bool due = over(client.request_at, now(), settings_.query_wait_notify);
+      if (!due && !goes_first(client)) break;
+      if (!due || client.notified || client.own) continue;
       client.notified = true;
       if (now() < state.upgrade_until) {
         send_error(client, "NOTICE", "00000", "PostgreSQL is being upgraded: the statement is queued");
@@ -159,10 +170,10 @@ void Maintenance::tick_servers(Pool& pool) {
       ending.push_back(&server);
     }
   }
-  // An internal query has not been answered. A reset has no time limit.
+  // An internal query has not been answered. A reset has no time limit, and a confirmation has its own.
   for (Server& server : pool.busy) {
     const bool late = server.arrival.early ? over(server.arrival.since, now(), kPromotionTakes) : over(server.since, now(), settings_.server_connect_timeout);
-    if (server.internal_query != InternalQuery::none && server.internal_query != InternalQuery::reset && late) {
+    if (server.internal_query != InternalQuery::none && server.internal_query != InternalQuery::reset && !server.confirmation && late) {
       server.close_reason = server.arrival.early ? kNotYetPrimary : "server does not answer";
       ending.push_back(&server);
     }
@@ -195,7 +206,7 @@ void Maintenance::tick_assigned(Pool& pool) {
     const Micros query = user != nullptr && user->query_timeout ? *user->query_timeout : settings_.query_timeout;
     const Micros idle = user != nullptr && user->idle_transaction_timeout ? *user->idle_transaction_timeout : settings_.idle_transaction_timeout;
     const Micros whole = user != nullptr && user->transaction_timeout ? *user->transaction_timeout : settings_.transaction_timeout;
-    if (!server.requests.empty() && timed_out(&pool, client->request_at, query)) {
+    if (!server.requests.empty() && timed_out(&pool, std::max(client->request_at, server.copied_at), query)) {
       over_time.emplace_back(client, "query timeout");
     } else if (server.requests.empty() && server.transaction.status() != 'I' && over(std::max(client->input_at, server.since), now(), idle)) {
       over_time.emplace_back(client, "idle transaction timeout");
@@ -210,12 +221,15 @@ void Maintenance::tick_assigned(Pool& pool) {
 }
 
 void Maintenance::tick_clients() {
-  if (settings_.client_idle_timeout.count() == 0 && settings_.client_login_timeout.count() == 0) return;
+  const bool limits_idle = settings_.client_idle_timeout.count() != 0 || directory_.has_user_idle_timeouts();
+  if (!limits_idle && !timed_out(nullptr, oldest_login_, settings_.client_login_timeout)) return;
+  oldest_login_ = now();
   for (auto at = use<Registry>().clients().begin(); at != use<Registry>().clients().end();) {
     Client& client = *at;
     ++at;  // closing removes it from the list
     if (client.state == ClientState::login) {
       if (timed_out(nullptr, client.connected_at, settings_.client_login_timeout)) use<Closer>().close_client(client, {.text = "client_login_timeout"});
+      else oldest_login_ = std::min(oldest_login_, client.connected_at);
       continue;
     }
     const Micros idle = client.user != nullptr && client.user->client_idle_timeout ? *client.user->client_idle_timeout

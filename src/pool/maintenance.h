@@ -1,6 +1,7 @@
 // Enforces timeouts, server lifetimes and min_pool_size, about three times per second.
 //
-// Invariant: the time for which a major upgrade holds clients does not count against their timeouts.
+// Invariants: the time for which a major upgrade holds clients does not count against their timeouts, and only time
+// without a primary counts against failover_hold_timeout.
 #pragma once
 
 #include "pool/component.h"
@@ -9,13 +10,15 @@ namespace pgdba::pool {
 
 class Maintenance
     : Component<Assignment, CancelRequests, CatalogReader, Closer, CommitGuard, ConnectFailures, Connector, LoginChecks,
-                Orphans, PrimaryRefusal, Registry, StatementRelay, WorkerSharing> {
+                Orphans, PrimaryRefusal, Registry, StatementRelay, WorkerSharing, ConnectionSlots> {
  public:
   using Component::Component;
   void tick();
 
  private:
   [[nodiscard]] bool timed_out(const Pool* pool, TimePoint since, Micros limit) const;
+  // Closes the clients that have waited for longer than `limit` since their request, or since `from` if that is later.
+  void close_overdue(ClientQueue& queue, TimePoint from, Micros limit, const CloseReason& reason);
   void tick_pool(Pool& pool);
   void tick_queues(Pool& pool);
   void tick_servers(Pool& pool);
@@ -23,6 +26,7 @@ class Maintenance
   void tick_clients();
 
   TimePoint swept_at_ = 0;
+  TimePoint oldest_login_ = 0;   // no client that is logging in has connected earlier
   TimePoint timeouts_from_ = 0;  // the last tick during a major upgrade
 };
 

@@ -2,11 +2,20 @@
 
 namespace pgdba::pool {
 
+namespace {
+
+size_t hash_of_names(std::string_view database, std::string_view user) {
+  return std::hash<std::string_view>{}(database)*31 + std::hash<std::string_view>{}(user);
+}
+
+}  // namespace
+
 void Registry::notify_server_closed() const {
   if (server_closed_) server_closed_();
 }
 
 void Registry::remove(const Pool& pool) {
+  std::erase_if(by_names_, [&](const auto& each) { return each.second == &pool; });
   std::erase_if(pools_, [&](const auto& each) { return each.get() == &pool; });
 }
 
@@ -21,8 +30,9 @@ void Registry::free_all() {
 }
 
 Pool& Registry::pool_for(Database& database, const std::string& server_user, const User* user) {
-  for (const auto& pool : pools_) {
-    if (pool->database == &database && pool->user == server_user) return *pool;
+  const size_t hash = hash_of_names(database.name, server_user);
+  for (auto [at, end] = by_names_.equal_range(hash); at != end; ++at) {
+    if (at->second->database == &database && at->second->user == server_user) return *at->second;
   }
   auto pool = std::make_unique<Pool>();
   pool->database = &database;
@@ -34,13 +44,14 @@ Pool& Registry::pool_for(Database& database, const std::string& server_user, con
   pool->welcome.defaults = parameters_.empty();
   pool->share = ledger_.share(*pool);
   pool->paused = state_.paused_databases.contains(database.name);
+  by_names_.emplace(hash, pool.get());
   pools_.push_back(std::move(pool));
   return *pools_.back();
 }
 
 Pool* Registry::find_pool(std::string_view database, std::string_view user) {
-  for (const auto& pool : pools_) {
-    if (pool->database->name == database && pool->user == user) return pool.get();
+  for (auto [at, end] = by_names_.equal_range(hash_of_names(database, user)); at != end; ++at) {
+    if (at->second->database->name == database && at->second->user == user) return at->second;
   }
   return nullptr;
 }

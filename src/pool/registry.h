@@ -5,6 +5,7 @@
 #pragma once
 
 #include <functional>
+#include <unordered_map>
 
 #include "pool/component.h"
 
@@ -29,6 +30,7 @@ class Registry : Component<> {
 
  private:
   std::vector<std::unique_ptr<Pool>> pools_;
+  std::unordered_multimap<size_t, Pool*> by_names_;  // a hash of the database and the user
   ClientList clients_;
   std::vector<Conn*> dead_;
   std::function<void()> server_closed_;

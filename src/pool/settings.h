@@ -73,6 +73,7 @@ struct Settings : Sizes, Timeouts {
   size_t transaction_recovery_size = 1 << 20;  // bytes per transaction
   bool restore_listen = false;
   bool check_logins = false;       // login_checks.h; needs real PostgreSQL, so only the shell sets it
+  bool reset_servers = false;      // session_reset.h; the same
   bool refuse_pins = false;        // a client that needs one server for itself gets an error
   int max_pinned_servers = 0;      // that a pool keeps for such clients; they do not count against its size; 0: twice its size, at least 20
   bool refresh_statements = true;  // a client's Parse is carried out also where the server has the statement
@@ -82,6 +83,7 @@ struct Settings : Sizes, Timeouts {
   Rules rules;
   std::vector<std::string> tracked;                     // parameters that follow the client, beside the five of PgBouncer
   std::vector<std::string> ignored_startup_parameters;  // may hold "options"
+  bool float_digits_optional = false;  // without session tracking, extra_float_digits is ignored instead of refused
 };
 
 enum class Route : uint8_t { fixed, primary, replica, any };

@@ -22,6 +22,7 @@ struct RouteState {
   bool standby = false;         // the leader is a standby leader
   bool rejects = false;         // closed, and clients receive `why` instead of waiting
   bool unreachable = false;     // closed, and clients are sent to another pooler (primary_refusal.h)
+  TimePoint held_since = 0;     // set by Routing; for an open route, when it will expire
 };
 
 struct RouteLoad {

@@ -63,6 +63,15 @@ pool::RecoveryMode core_recovery(conf::TransactionRecovery mode) {
   return pool::RecoveryMode::off;
 }
 
+// Version 1.0.0 generated this line, which changes query results, and an update does not rewrite the file.
+void drop_generated_ignore_list(const std::string& path, conf::PoolerConfig& config) {
+  const auto place = config.set_at.find("ignore_startup_parameters");
+  std::vector<std::string>& names = config.settings.ignore_startup_parameters.names;
+  if (place == config.set_at.end() || !place->second.starts_with(path + ':') || names != std::vector<std::string>{"extra_float_digits"}) return;
+  config.settings.ignore_startup_parameters = {};
+  config.set_at.erase(place);
+}
+
 }  // namespace
 
 tl::expected<Loaded, LoadFailure> load_config(const std::string& path, const Loaded* running) {
@@ -73,6 +82,7 @@ tl::expected<Loaded, LoadFailure> load_config(const std::string& path, const Loa
   loaded.profile = conf::file_profile(*text);
   std::vector<std::string> errors = std::move(reading.errors);
   loaded.config = std::move(reading.config);
+  if (loaded.profile.generated) drop_generated_ignore_list(path, loaded.config);
   loaded.warnings = loaded.config.warnings;
   std::vector<std::string>& of_entries = running == nullptr ? errors : loaded.warnings;
   of_entries.insert(of_entries.end(), reading.entry_errors.begin(), reading.entry_errors.end());
@@ -213,6 +223,7 @@ pool::Settings core_settings(const conf::PoolerSettings& from) {
   to.transaction_recovery_size = static_cast<size_t>(from.transaction_recovery_size);
   to.restore_listen = from.restore_listen;
   to.check_logins = true;
+  to.reset_servers = from.session_reset;
   to.refuse_pins = from.session_pinning == conf::SessionPinning::refuse;
   to.max_pinned_servers = from.max_pinned_servers;
   to.give_way = from.server_give_way;

@@ -7,7 +7,7 @@ void CrashReports::update(const std::vector<ClusterMember>& members) {
     if (member.crashed_pid) {
       crashed_pids_[member.name] = *member.crashed_pid;
     } else {
-      crashed_pids_.erase(member.name);  // it runs Patroni or an older pgdba
+      crashed_pids_.erase(member.name);  // it runs Patroni
     }
   }
 }

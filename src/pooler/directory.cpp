@@ -1,5 +1,6 @@
 #include "pooler/directory.h"
 
+#include <algorithm>
 #include <unistd.h>
 #include <utility>
 
@@ -43,6 +44,7 @@ void ClientDirectory::reload(std::shared_ptr<const Loaded> loaded) {
   const std::shared_ptr<const Loaded> before = std::exchange(loaded_, std::move(loaded));  // entries point into it
   if (before != nullptr && before->tls.servers_mark != loaded_->tls.servers_mark) reconnect_servers("database configuration changed: TLS settings changed");
   settings_ = core_settings(loaded_->config.settings);
+  settings_.float_digits_optional = loaded_->profile.generated;  // JDBC sends it
   if (auto options = conf::parse_ldap_options(loaded_->config.settings.auth_ldap_options)) {
     ldap_ = std::make_shared<const conf::LdapOptions>(std::move(*options));
   }
@@ -420,6 +422,10 @@ void ClientDirectory::remember(std::string_view user, const pool::KnownKeys& key
 }
 
 void ClientDirectory::remember_password(std::string_view user, const Secret& password) { secrets_.remember_password(user, password); }
+
+bool ClientDirectory::has_user_idle_timeouts() const {
+  return std::ranges::any_of(loaded_->config.users, [](const conf::UserEntry& user) { return user.client_idle_timeout.has_value(); });
+}
 
 std::vector<pool::Database*> ClientDirectory::filled() {
   std::vector<pool::Database*> found;

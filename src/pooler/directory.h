@@ -40,6 +40,7 @@ class ClientDirectory : public pool::Directory {
   void attach(Worker& worker);
   // The cluster has changed, or has been proved not to have.
   void apply(const ClusterNews& news);
+  std::optional<bool> admits_clients(const std::string& name) override;
   [[nodiscard]] const ClusterNews& cluster() const { return news_; }
   void reload(std::shared_ptr<const Loaded> loaded);
   [[nodiscard]] const pool::Settings& settings() const { return settings_; }
@@ -63,7 +64,8 @@ class ClientDirectory : public pool::Directory {
   // A "*_suffix" entry fits this name, but the server has a database that is called so.
   [[nodiscard]] bool is_real(std::string_view name) const { return real_names_.contains(name); }
   // The address of the next server for this entry; hosts take turns.
-  Result<Target> target_of(const pool::Pool& pool);
+  // `advances`: the next call chooses the next of several hosts.
+  Result<Target> target_of(const pool::Pool& pool, bool advances = true);
   [[nodiscard]] Result<Target> candidate_target(const std::string& name) const;
 
   // What a client of our own gets (auth_query), and that it has ended.
@@ -95,6 +97,9 @@ class ClientDirectory : public pool::Directory {
   std::string admit_client(const pool::Client& client, const pool::Database& database) override;
   std::string verify_query(const pool::Pool& pool) override;
   std::string judge(const pool::Server& server, const std::vector<std::optional<std::string>>& row) override;
+  std::string next_address(const pool::Pool& pool, const std::string& member) override;
+  pool::PoolerDemand pooler_demand() override { return news_.demand; }
+  [[nodiscard]] bool has_user_idle_timeouts() const override;
   pool::ReadMembers read_members(const pool::Pool& pool) override;
   pool::CrashReport crash_report(const std::string& member, uint32_t backend_pid) override { return crashes_.lookup(member, backend_pid); }
   void forget_client(const pool::Client& client, const pool::Database& database) override;
@@ -167,7 +172,7 @@ class ClientDirectory : public pool::Directory {
   void abandon_lost_members();
   bool owns_process(const pool::Client& client) const;
   void note_change(const pool::RouteState& before, bool moved);
-  Result<Target> cluster_target(const pool::Pool& pool, const Entry& entry);
+  Result<Target> cluster_target(const pool::Pool& pool, const Entry& entry, bool advances);
   Lookup find_secret(pool::Client& client, std::string_view database, std::string_view user);
   void ask(pool::Client& client, pool::Database& asked, const std::string& as, std::string_view sql, Question question);
   [[nodiscard]] bool follows_server(std::string_view user) const;

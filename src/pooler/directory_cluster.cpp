@@ -10,7 +10,7 @@
 
 namespace pgdba::pooler {
 
-Result<Target> ClientDirectory::target_of(const pool::Pool& pool) {
+Result<Target> ClientDirectory::target_of(const pool::Pool& pool, bool advances) {
   if (const auto lookup = member_databases_.find(pool.database->name); lookup != member_databases_.end()) return candidate_target(lookup->second.member);
   auto found = databases_.find(pool.database->name);
   if (found == databases_.end() || found->second->conf == nullptr) return fail(Errc::not_found, "database removed: \"" + pool.database->name + "\" is no longer configured");
@@ -19,7 +19,7 @@ Result<Target> ClientDirectory::target_of(const pool::Pool& pool) {
   if (entry.conf->user && pool.user != *entry.conf->user && std::find(former.begin(), former.end(), pool.user) != former.end()) {
     return fail(Errc::not_found, "the user of database \"" + pool.database->name + "\" has changed: connect again");
   }
-  if (pool.database->route != pool::Route::fixed) return cluster_target(pool, entry);
+  if (pool.database->route != pool::Route::fixed) return cluster_target(pool, entry, advances);
   const auto& hosts = entry.conf->hosts;
   if (hosts.empty()) return Target{.host = "/var/run/postgresql", .port = entry.conf->port, .member = {}, .term = 0};
   if (entry.conf->load_balance_hosts == conf::LoadBalanceHosts::disable) {
@@ -30,7 +30,12 @@ Result<Target> ClientDirectory::target_of(const pool::Pool& pool) {
     }
     return Target{.host = hosts[entry.next_host % hosts.size()], .port = entry.conf->port, .member = {}, .term = 0};
   }
-  return Target{.host = hosts[entry.next_host++ % hosts.size()], .port = entry.conf->port, .member = {}, .term = 0};
+  return Target{.host = hosts[(advances ? entry.next_host++ : entry.next_host) % hosts.size()], .port = entry.conf->port, .member = {}, .term = 0};
+}
+
+std::string ClientDirectory::next_address(const pool::Pool& pool, const std::string& member) {
+  const Result<Target> target = member.empty() ? target_of(pool, false) : candidate_target(member);
+  return target ? target->address() : std::string();
 }
 
 std::vector<const ClusterMember*> ClientDirectory::members_for(pool::Route route, const Entry& entry, int slack) const {
@@ -110,11 +115,15 @@ pool::ReadMembers ClientDirectory::read_members(const pool::Pool& pool) {
 }
 
 // Where a database with a role leads just now.
-Result<Target> ClientDirectory::cluster_target(const pool::Pool& pool, const Entry& entry) {
+Result<Target> ClientDirectory::cluster_target(const pool::Pool& pool, const Entry& entry, bool advances) {
   const pool::Route route = pool.database->route;
   const std::vector<const ClusterMember*> members = members_for(route, entry, 1);
   if (members.empty()) return fail(Errc::unavailable, "no known cluster member matches the role of this database");
-  const ClusterMember* chosen = route == pool::Route::primary ? members.back() : members[next_replica_++ % members.size()];
+  const ClusterMember* chosen = route == pool::Route::primary ? members.back() : members[(advances ? next_replica_++ : next_replica_) % members.size()];
+  // A replica does not publish whether it blocks clients, so the leader decides on a login that pg_hba.conf has rejected.
+  if (pool.failure && pool.failure->sqlstate == "28000" && admits_clients(news_.leader) != false) {
+    if (const auto leader = members_for(pool::Route::primary, entry, 1); !leader.empty()) chosen = leader.back();
+  }
   return Target{.host = chosen->host, .port = chosen->port, .member = chosen->name,
                 .term = route == pool::Route::primary ? news_.leadership() : 0};
 }
@@ -123,6 +132,12 @@ Result<Target> ClientDirectory::candidate_target(const std::string& name) const 
   const auto member = std::ranges::find(news_.members, name, &ClusterMember::name);
   if (member == news_.members.end() || member->host.empty()) return fail(Errc::unavailable, "no address of " + name + " is known");
   return Target{.host = member->host, .port = member->port, .member = name, .term = news_.leadership()};
+}
+
+std::optional<bool> ClientDirectory::admits_clients(const std::string& name) {
+  const auto member = std::ranges::find(news_.members, name, &ClusterMember::name);
+  if (member == news_.members.end() || !member->leader || !member->running) return false;
+  return member->admits_clients;
 }
 
 void ClientDirectory::apply(const ClusterNews& news) {

@@ -1,6 +1,7 @@
 #include "pooler/ldap.h"
 
 #include <fmt/format.h>
+#include <ldap.h>
 #include <sys/time.h>
 
 #include <utility>
@@ -13,34 +14,24 @@ namespace {
 
 constexpr timeval kLdapTimeout{.tv_sec = 5, .tv_usec = 0};  // for a connection, and for each answer
 
-// OpenLDAP's interface, as far as we use it: the same in all its releases, and its headers are in a package of their
-// own.
-extern "C" {
-struct BerValue {
-  unsigned long size;
-  char* data;
-};
-}
-constexpr int kLdapProtocolVersion = 0x11, kAnswerTimeout = 0x5002, kConnectTimeout = 0x5005;
-constexpr char kNoAttributes[] = "1.1";
+static_assert(static_cast<int>(conf::LdapOptions::Scope::base) == LDAP_SCOPE_BASE &&
+              static_cast<int>(conf::LdapOptions::Scope::one) == LDAP_SCOPE_ONELEVEL &&
+              static_cast<int>(conf::LdapOptions::Scope::sub) == LDAP_SCOPE_SUBTREE);
 
 struct Ldap {
   Library library{"libldap.so.2", "libldap-2.5.so.0"};
-  int (*initialize)(void** handle, const char* uris) = nullptr;
-  int (*set_option)(void* handle, int option, const void* value) = nullptr;
-  int (*start_tls)(void* handle, void** server_controls, void** client_controls) = nullptr;
-  int (*bind)(void* handle, const char* name, const char* mechanism, const BerValue* password, void** server_controls,
-              void** client_controls, BerValue** answer) = nullptr;
-  int (*search)(void* handle, const char* base, int scope, const char* filter, char** attributes, int names_only,
-                void** server_controls, void** client_controls, const timeval* timeout, int limit,
-                void** found) = nullptr;
-  int (*count)(void* handle, void* found) = nullptr;
-  void* (*first)(void* handle, void* found) = nullptr;
-  char* (*name_of)(void* handle, void* entry) = nullptr;
-  void (*free)(void* text) = nullptr;
-  int (*free_found)(void* found) = nullptr;
-  int (*unbind)(void* handle, void** server_controls, void** client_controls) = nullptr;
-  const char* (*text_of)(int code) = nullptr;
+  decltype(&::ldap_initialize) initialize = nullptr;
+  decltype(&::ldap_set_option) set_option = nullptr;
+  decltype(&::ldap_start_tls_s) start_tls = nullptr;
+  decltype(&::ldap_sasl_bind_s) bind = nullptr;
+  decltype(&::ldap_search_ext_s) search = nullptr;
+  decltype(&::ldap_count_entries) count = nullptr;
+  decltype(&::ldap_first_entry) first = nullptr;
+  decltype(&::ldap_get_dn) name_of = nullptr;
+  decltype(&::ldap_memfree) free = nullptr;
+  decltype(&::ldap_msgfree) free_found = nullptr;
+  decltype(&::ldap_unbind_ext_s) unbind = nullptr;
+  decltype(&::ldap_err2string) text_of = nullptr;
 
   Ldap() {
     library.find(initialize, "ldap_initialize");
@@ -70,35 +61,37 @@ class LdapSession {
 
   // Connects with the first request only.
   Result<void> open(const conf::LdapOptions& options) {
-    if (int code = ldap_.initialize(&handle_, conf::ldap_uris(options).c_str()); code != 0)
+    if (int code = ldap_.initialize(&handle_, conf::ldap_uris(options).c_str()); code != LDAP_SUCCESS)
       return failed("initialization failed", code);
-    constexpr int version = 3;
-    const std::pair<int, const void*> settings[] = {
-        {kLdapProtocolVersion, &version}, {kAnswerTimeout, &kLdapTimeout}, {kConnectTimeout, &kLdapTimeout}};
+    constexpr int version = LDAP_VERSION3;
+    const std::pair<int, const void*> settings[] = {{LDAP_OPT_PROTOCOL_VERSION, &version},
+                                                    {LDAP_OPT_TIMEOUT, &kLdapTimeout},
+                                                    {LDAP_OPT_NETWORK_TIMEOUT, &kLdapTimeout}};
     for (const auto& [option, value] : settings) {
-      if (int code = ldap_.set_option(handle_, option, value); code != 0)
+      if (int code = ldap_.set_option(handle_, option, value); code != LDAP_SUCCESS)
         return failed("could not set an option", code);
     }
     if (!options.start_tls) return {};
     const int code = ldap_.start_tls(handle_, nullptr, nullptr);
-    return code == 0 ? Result<void>{} : failed("cannot start TLS", code);
+    return code == LDAP_SUCCESS ? Result<void>{} : failed("cannot start TLS", code);
   }
 
   Result<void> bind(const std::string& name, const Secret& password) {
     std::string bytes = password.reveal();
-    const BerValue value{bytes.size(), bytes.data()};
-    const int code = ldap_.bind(handle_, name.c_str(), nullptr, &value, nullptr, nullptr, nullptr);
-    return code == 0 ? Result<void>{} : failed(fmt::format("bind failed for \"{}\"", name), code);
+    berval value{.bv_len = bytes.size(), .bv_val = bytes.data()};
+    const int code = ldap_.bind(handle_, name.c_str(), LDAP_SASL_SIMPLE, &value, nullptr, nullptr, nullptr);
+    return code == LDAP_SUCCESS ? Result<void>{} : failed(fmt::format("bind failed for \"{}\"", name), code);
   }
 
   // The name of the one entry that is found.
   Result<std::string> find(const conf::LdapOptions& options, const std::string& filter) {
-    std::string none = kNoAttributes;
+    std::string none = LDAP_NO_ATTRS;
     char* attributes[] = {none.data(), nullptr};
-    void* found = nullptr;
+    timeval timeout = kLdapTimeout;
+    LDAPMessage* found = nullptr;
     const int code = ldap_.search(handle_, options.base.c_str(), static_cast<int>(options.scope), filter.c_str(),
-                                  attributes, 0, nullptr, nullptr, &kLdapTimeout, 2, &found);
-    const int entries = code == 0 || found != nullptr ? ldap_.count(handle_, found) : 0;
+                                  attributes, 0, nullptr, nullptr, &timeout, 2, &found);
+    const int entries = code == LDAP_SUCCESS || found != nullptr ? ldap_.count(handle_, found) : 0;
     std::string name;
     if (entries == 1) {
       char* text = ldap_.name_of(handle_, ldap_.first(handle_, found));
@@ -107,7 +100,7 @@ class LdapSession {
     }
     if (found != nullptr) ldap_.free_found(found);
     if (entries > 1) return fail(Errc::denied, fmt::format("LDAP search returned multiple entries for {}", filter));
-    if (code != 0) return failed(fmt::format("cannot search for {}", filter), code);
+    if (code != LDAP_SUCCESS) return failed(fmt::format("cannot search for {}", filter), code);
     if (name.empty()) return fail(Errc::denied, fmt::format("LDAP search returned no entries for {}", filter));
     return name;
   }
@@ -118,7 +111,7 @@ class LdapSession {
   }
 
   const Ldap& ldap_;
-  void* handle_ = nullptr;
+  LDAP* handle_ = nullptr;
 };
 
 }  // namespace

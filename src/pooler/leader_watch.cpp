@@ -158,10 +158,29 @@ struct LeaderWatch::Impl {
     (listed != out.members.end() ? *listed : out.members.emplace_back(*last_leader)).leader = true;
   }
 
+  // All poolers divide the slots by the same numbers. An agent appends the address to a name.
+  pool::PoolerDemand demand_in(const model::ClusterView& view) const {
+    constexpr int64_t kMostClients = 1'000'000;
+    pool::PoolerDemand demand;
+    demand.own = counted->clients;
+    if (!source->trouble().empty()) return demand;  // the reports are outdated
+    for (const auto& [name, pooler] : view.poolers) {
+      const int clients = static_cast<int>(std::clamp<int64_t>(pooler.value.clients, 0, kMostClients));
+      if (name == id || name.starts_with(id + "@")) {
+        demand.own = clients;
+        continue;
+      }
+      demand.others.push_back(clients);
+      demand.others_wait = demand.others_wait || pooler.value.waiting > 0;
+    }
+    return demand;
+  }
+
   ClusterNews look_at(const model::ClusterView& view) {
     ClusterNews out;
     out.known = true;
     out.access = access;
+    out.demand = demand_in(view);
     out.trouble = source->trouble();
     out.as_of_us = std::chrono::duration_cast<std::chrono::microseconds>(view.as_of.time_since_epoch()).count();
     const BootTime fresh_until =
@@ -200,6 +219,7 @@ struct LeaderWatch::Impl {
       one.state = std::string(model::to_string(member.state));
       one.timeline = member.timeline;
       one.crashed_pid = member.crashed_pid;
+      one.admits_clients = !out.own_term || static_cast<uint64_t>(member.ready_term) >= out.term;
       const auto position = member.replay_lsn ? member.replay_lsn : member.xlog_location;
       if (primary && position) {
         one.lag_bytes = one.leader ? 0 : static_cast<int64_t>(lag_bytes(*primary, *position));
@@ -335,7 +355,7 @@ struct LeaderWatch::Impl {
     blockers.names = std::move(names);
   }
 
-  // For the agents' page. Nothing waits for the answer.
+  // For the agents' page and the other poolers. Nothing waits for the answer.
   Task<void> count_clients() {
     for (;;) {
       co_await loop.sleep_for(kCountEvery);
@@ -343,6 +363,8 @@ struct LeaderWatch::Impl {
         into->clients = answer.clients;
         into->waiting = answer.waiting;
       });
+      co_await loop.sleep_for(50ms);
+      drain_news.notify();
     }
   }
 
@@ -406,7 +428,6 @@ struct LeaderWatch::Impl {
       wanted.state = static_cast<model::PoolerRecord::State>(part);
       if (options.drain) wanted.drain_ms = std::max<int64_t>(1, std::chrono::duration_cast<std::chrono::milliseconds>(*options.drain).count());
       wanted.checks_lease = configured_failure_timeout() > Duration{} && query->reaches_leader();
-      wanted.supports_upgrade = true;
       wanted.version = kVersion;
       wanted.clients = counted->clients;
       wanted.waiting = counted->waiting;

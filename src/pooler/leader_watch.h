@@ -24,6 +24,7 @@
 #include "base/secret.h"
 #include "base/time.h"
 #include "conf/pooler_settings.h"
+#include "pool/servers/server_limit.h"
 #include "pooler/server_contact.h"
 
 namespace pgdba::pooler {
@@ -41,6 +42,7 @@ struct ClusterMember {
   uint32_t timeline = 0;
   int64_t lag_bytes = -1;    // behind the primary's last known position; -1: not known
   std::optional<int> crashed_pid{};  // as in the member key
+  std::optional<bool> admits_clients{};  // of the leader; nothing: not known
 };
 
 struct ClusterNews {
@@ -62,6 +64,7 @@ struct ClusterNews {
   bool standby = false;                          // the leader is a standby leader
   bool superseded = false;                       // the other site was promoted
   bool unreachable = false;                      // this pooler is cut off from the primary (primary_probe.h)
+  pool::PoolerDemand demand{};
 
   // What servers are lent under: whoever was lent under less belongs to the past.
   [[nodiscard]] uint64_t leadership() const { return number != 0 ? number : term; }

@@ -1,4 +1,5 @@
-// A library of the system that is loaded when it is needed: neither building nor running wants it otherwise.
+// A system library that is loaded on first use, so that the program starts without it. The build needs only its
+// headers.
 #pragma once
 
 #include <dlfcn.h>

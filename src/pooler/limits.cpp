@@ -19,6 +19,13 @@ void drop(std::map<std::string, int>& counts, const std::string& name) {
   if (found != counts.end() && --found->second <= 0) counts.erase(found);
 }
 
+class SharedServerLimit final : public pool::ServerLimit {
+  void lock() override { mutex_.lock(); }
+  void unlock() override { mutex_.unlock(); }
+
+  std::mutex mutex_;
+};
+
 }  // namespace
 
 void Limits::configure(const pool::Settings& settings) {
@@ -58,6 +65,13 @@ void Limits::give_server(const std::string& database, const std::string& user) {
   drop(servers_of_user_, user);
 }
 
+std::shared_ptr<pool::ServerLimit> Limits::limit_of(const std::string& address) {
+  std::lock_guard lock(mutex_);
+  std::shared_ptr<pool::ServerLimit>& limit = by_address_[address];
+  if (!limit) limit = std::make_shared<SharedServerLimit>();
+  return limit;
+}
+
 pool::PoolShare* Limits::share(const pool::Pool& pool) {
   if (workers_ <= 1) return nullptr;
   std::lock_guard lock(mutex_);
@@ -76,6 +90,27 @@ void Limits::drop_share(const pool::Pool& pool) {
   if (--found->second.pools > 0) return;
   found->second.share.reset();
   if (found->second.servers <= 0) pools_.erase(found);
+}
+
+Limits::PinVerdict Limits::take_pin(const pool::Pool& pool) {
+  std::lock_guard lock(mutex_);
+  const auto takes_last = [](const std::map<std::string, int>& pins, const std::string& name, int limit) {
+    return limit == 1 || full(pins, name, limit - 1);
+  };
+  const pool::Database& database = *pool.database;
+  const std::optional<int> of_user = pool.user_settings != nullptr ? pool.user_settings->max_connections : std::nullopt;
+  if (takes_last(pins_of_database_, database.name, database.max_connections.value_or(settings_.max_db_connections)))
+    return PinVerdict::last_of_database;
+  if (takes_last(pins_of_user_, pool.user, of_user.value_or(settings_.max_user_connections))) return PinVerdict::last_of_user;
+  ++pins_of_database_[database.name];
+  ++pins_of_user_[pool.user];
+  return PinVerdict::taken;
+}
+
+void Limits::give_pin(const pool::Pool& pool) {
+  std::lock_guard lock(mutex_);
+  drop(pins_of_database_, pool.database->name);
+  drop(pins_of_user_, pool.user);
 }
 
 bool Limits::claim_pid(uint32_t pid, size_t worker) {

@@ -26,8 +26,13 @@ class Limits : public pool::Ledger {
   Verdict take_server(const pool::Pool& pool, int limit) override;
   void give_server(const pool::Pool& pool) override;
   void give_server(const std::string& database, const std::string& user);
+  std::shared_ptr<pool::ServerLimit> limit_of(const std::string& address) override;
+  [[nodiscard]] size_t workers() const override { return workers_; }
   pool::PoolShare* share(const pool::Pool& pool) override;
   void drop_share(const pool::Pool& pool) override;
+
+  PinVerdict take_pin(const pool::Pool& pool) override;
+  void give_pin(const pool::Pool& pool) override;
 
   bool claim_pid(uint32_t pid, size_t worker) override;
   void release_pid(uint32_t pid) override;
@@ -67,9 +72,11 @@ class Limits : public pool::Ledger {
     std::unique_ptr<pool::PoolShare> share;
     int pools = 0;  // of workers, that point at it
   };
+  std::map<std::string, int> pins_of_database_, pins_of_user_;
   size_t workers_ = 1;
   std::unordered_map<uint32_t, uint32_t> workers_by_pid_;
   std::map<std::pair<std::string, std::string>, Shared> pools_;  // by database and user
+  std::map<std::string, std::shared_ptr<pool::ServerLimit>> by_address_;
   std::map<std::string, int> servers_of_database_, servers_of_user_, clients_of_database_, clients_of_user_;
 };
 

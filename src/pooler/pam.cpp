@@ -9,8 +9,8 @@ namespace pgdba::pooler {
 
 namespace {
 
-// Linux-PAM's interface, as far as we use it: it has not changed since 1996, and its headers are in a package of their
-// own.
+// Linux-PAM's interface, as far as we use it: it has not changed since 1996, and a build with tools/conda-setup has
+// no PAM headers.
 extern "C" {
 struct PamMessage {
   int style;

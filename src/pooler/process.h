@@ -92,7 +92,7 @@ class Process : public ProcessControl {
   void limit_logins();
   void say_limits() const;
   void say_up();
-  void apply(Loaded fresh);
+  Result<void> apply(Loaded fresh);
   void on_signal(int number);
   void pause(bool paused);
   void begin_shutdown(ShutdownMode mode);

@@ -125,7 +125,7 @@ Result<void> Process::switch_to_successor(const os::Fd& channel, const os::Proce
   if (done) {
     (void)os::send_message(channel, {"done"});
     draining_ = true;
-    apply(*loaded());
+    (void)apply(*loaded());
     return {};
   }
   os::send_signal(successor, SIGKILL);

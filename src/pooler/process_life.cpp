@@ -7,6 +7,7 @@
 #include <unistd.h>
 #include <utility>
 
+#include "conf/pooler_checks.h"
 #include "net/log.h"
 #include "net/notify.h"
 #include "pooler/process.h"
@@ -144,7 +145,7 @@ Result<void> Process::reload() {
   }
   fresh->config.settings = conf::reloaded_settings(running->config.settings, wanted);
   const std::string tls_problem = std::exchange(fresh->tls_problem, {});
-  apply(std::move(*fresh));
+  (void)apply(std::move(*fresh));
   if (tls_problem.empty()) return {};
   log::error("pooler", "TLS configuration could not be reloaded, keeping old configuration: {}", tls_problem);
   return fail(Errc::invalid, tls_problem);
@@ -152,27 +153,38 @@ Result<void> Process::reload() {
 
 Result<std::string> Process::set(std::string_view key, std::string_view value) {
   std::lock_guard reloading(reloading_);
-  Loaded fresh = *loaded();
-  auto changed = conf::set_setting(fresh.config.settings, key, value);
-  if (!changed) return tl::unexpected(changed.error());
-  if (!*changed) return std::string();
+  const std::shared_ptr<const Loaded> running = loaded();
+  Loaded fresh = *running;
+  if (auto changed = conf::set_setting(fresh.config.settings, key, value); !changed) return tl::unexpected(changed.error());
   fresh.config.set_at.insert_or_assign(std::string(key), "SET");
   if (key.starts_with("auth_")) {
     if (std::vector<std::string> errors = load_auth_files(fresh); !errors.empty()) return fail(Errc::invalid, errors.front());
   }
   std::string notice;
-  if (key.find("_tls") != std::string_view::npos) {
+  const bool of_tls = key.find("_tls") != std::string_view::npos;
+  const std::vector<conf::Contradiction> known = conf::check_pooler(running->config);
+  for (const conf::Contradiction& found : conf::check_pooler(fresh.config)) {
+    if (std::ranges::count(known, found.sentence, &conf::Contradiction::sentence) != 0) continue;
+    if (found.fatal && found.entry.empty() && !of_tls) return fail(Errc::invalid, found.sentence);
+    notice = found.sentence;
+  }
+  if (of_tls) {
     // A certificate and its key can only be named one after the other: what does not fit yet waits for the next SET.
     if (auto tls = load_tls(fresh.config.settings)) fresh.tls = std::move(*tls);
     else notice = "TLS settings could not be applied, still using old configuration: " + tls.error().text;
   }
-  apply(std::move(fresh));
+  if (auto applied = apply(std::move(fresh)); !applied) {
+    (void)apply(*running);
+    return tl::unexpected(applied.error());
+  }
   forward({"SET", std::string(key), std::string(value)}, {});
   return notice;
 }
 
-// The new configuration is in force. Called with reloading_ held.
-void Process::apply(Loaded fresh) {
+// The new configuration is in force. Called with reloading_ held. Fails if the log or http_listen cannot be opened, which is
+// logged; everything else is applied.
+Result<void> Process::apply(Loaded fresh) {
+  Result<void> result;
   const std::shared_ptr<const Loaded> running = loaded();
   if (draining_) adjust_for_drain(fresh.config);
   fresh.number = running->number + 1;
@@ -185,11 +197,14 @@ void Process::apply(Loaded fresh) {
   if (settings.logfile != running->config.settings.logfile || settings.verbose != running->config.settings.verbose ||
       settings.syslog != running->config.settings.syslog || settings.syslog_ident != running->config.settings.syslog_ident ||
       settings.syslog_facility != running->config.settings.syslog_facility) {
-    if (auto opened = open_log(); !opened) log::error("pooler", "{}; keeping the current log destination", opened.error().text);
+    if (result = open_log(); !result) log::error("pooler", "{}; keeping the current log destination", result.error().text);
   }
   if (!shutting_down_ && !draining_) listeners_.set_defer_accept(settings.tcp_defer_accept);
   if (settings.http_listen != running->config.settings.http_listen) {
-    if (auto serving = serve_http(settings.http_listen); !serving) log::error("pooler", "{}", serving.error().text);
+    if (auto serving = serve_http(settings.http_listen); !serving) {
+      log::error("pooler", "{}", serving.error().text);
+      result = serving;
+    }
   }
   limits_.configure(core_settings(settings));
   limit_logins();
@@ -206,6 +221,7 @@ void Process::apply(Loaded fresh) {
       pool->logged_failures.clear();
     }
   });
+  return result;
 }
 
 // Passwords change without a RELOAD, too.
@@ -224,7 +240,7 @@ void Process::check_auth_file() {
   }
   for (const std::string& problem : fresh.userlist.errors) log::warning("pooler", "{}", problem);
   log::info("pooler", "auth_file has changed and was reloaded");
-  apply(std::move(fresh));
+  (void)apply(std::move(fresh));
 }
 
 void Process::ask_totals(std::function<void(Totals)> answer) {

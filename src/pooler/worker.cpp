@@ -8,6 +8,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
+
 #include "net/log.h"
 #include "os/clock.h"
 #include "pool/login/client_login.h"
@@ -20,6 +22,15 @@
 #include "wire/pg_startup.h"
 
 namespace pgdba::pooler {
+
+// The client waits only for a reset, or for a new server that saves one. What it sent before it hung up still runs, as on a direct connection.
+static bool awaits_clean_server(const Socket& socket) {
+  if (socket.conn == nullptr) return false;
+  const auto& client = static_cast<const pool::Client&>(*socket.conn);
+  if (client.server != nullptr) return client.server->internal_query == pool::InternalQuery::handover || client.server->reset.holds_input;
+  const auto is_in_use = [](const pool::Server& server) { return server.left.in_use_until != 0; };
+  return client.state == pool::ClientState::waiting && std::ranges::any_of(client.pool->idle, is_in_use);
+}
 
 namespace {
 
@@ -157,7 +168,7 @@ void Worker::on_event(Socket& socket, uint32_t events) {
   socket.readable = true;
   if (socket.wanted) {
     read(socket);
-  } else if (socket.hung_up && socket.kind == Kind::client) {
+  } else if (socket.hung_up && socket.kind == Kind::client && !awaits_clean_server(socket)) {
     // It waits and has gone away: nobody is to wait for it. What a server said last is read first, when its client has room.
     gone(socket, "client unexpected eof");
   }
@@ -184,7 +195,8 @@ void Worker::read(Socket& socket) {
     if (all) socket.readable = false;
     deliver(socket, {buffer_.data(), got});
     if (socket.dead || socket.closing || all) return;
-    if (!socket.wanted && socket.hung_up && socket.kind == Kind::client && static_cast<pool::Client&>(*socket.conn).server == nullptr) {
+    if (!socket.wanted && socket.hung_up && socket.kind == Kind::client && static_cast<pool::Client&>(*socket.conn).server == nullptr &&
+        !awaits_clean_server(socket)) {
       return gone(socket, "client unexpected eof");  // what it waits for is for nobody
     }
     if (!socket.wanted || socket.handshake) return;  // `readable` stays: it goes on where it stopped
@@ -233,6 +245,7 @@ void Worker::bury(Socket& socket) {
   if (socket.conn != nullptr) socket.conn->socket = nullptr;
   socket.conn = nullptr;
   sockets_.erase(&socket);
+  if (!timed_.empty()) timed_.erase(&socket);
   if (socket.held) std::erase_if(held_, [&](const Held& held) { return held.socket == &socket; });
   if (socket.queued) std::erase(again_, &socket);  // it would be looked at in the next round, when it is no more
   graves_.push_back(&socket);
@@ -320,7 +333,12 @@ void Worker::close(pool::Conn& conn) {
     return;
   }
   socket->closing = true;
-  socket->deadline = core_.now() + kLinger;
+  set_deadline(*socket, core_.now() + kLinger);
+}
+
+void Worker::set_deadline(Socket& socket, int64_t deadline) {
+  socket.deadline = deadline;
+  timed_.insert(&socket);
 }
 
 void Worker::expire() {
@@ -330,7 +348,7 @@ void Worker::expire() {
   }
   directory_.drop_unused(core_.now());
   std::vector<Socket*> late;
-  for (Socket* socket : sockets_) {
+  for (Socket* socket : timed_) {
     if (socket->deadline != 0 && core_.now() > socket->deadline) late.push_back(socket);
   }
   for (Socket* socket : late) {

@@ -40,6 +40,8 @@ struct Target {
   int port = 5432;
   std::string member;   // of the cluster; empty where there is none
   uint64_t term = 0;    // of the leader when it was chosen
+
+  [[nodiscard]] std::string address() const { return host + ":" + std::to_string(port); }
 };
 
 class ClientDirectory;
@@ -161,6 +163,7 @@ class Worker : public pool::Host {
   void on_canceller(Socket& socket, uint32_t events);
   Socket* socket_of(const pool::Conn& conn) const { return static_cast<Socket*>(conn.socket); }
   pool::Conn* alive(uint64_t id);
+  void set_deadline(Socket& socket, int64_t deadline);
   void expire();
   void let_held_go(bool all);
   void depart();
@@ -203,6 +206,7 @@ class Worker : public pool::Host {
   };
   std::vector<Departure> departures_;
   std::unordered_set<Socket*> sockets_;
+  std::unordered_set<Socket*> timed_;  // those that have had a deadline
   std::unordered_map<uint64_t, pool::Conn*> waiting_;   // connections that a helper works for
   std::unordered_map<uint64_t, std::unique_ptr<Socket>> witnesses_;  // by the server's id
   struct Cancel {

@@ -51,7 +51,7 @@ void Worker::on_canceller(Socket& socket, uint32_t events) {
       socket.send({&slice, 1});
       cancel.sent = true;
       const int64_t patience = std::max(kCancelPatience, directory_.settings().cancel_wait_timeout.count());
-      socket.deadline = core_.now() + patience;
+      set_deadline(socket, core_.now() + patience);
       if (cancel.peer != 0) limits_.peers.sent(cancel.peer);
     }
   }
@@ -65,8 +65,6 @@ bool Worker::begin_cancel(const sockaddr_storage& address, unsigned size, const 
   if (fd < 0) return false;
   auto* canceller = new Socket(Kind::canceller, fd);
   canceller->connecting = true;
-  const int64_t patience = directory_.settings().cancel_wait_timeout.count();
-  canceller->deadline = patience > 0 ? core_.now() + patience : 0;
   if (like != nullptr && like->tls != nullptr) ask_for_tls(*canceller, like->tls->context(), like->tls->host());
   wire::append_cancel_request(cancel.request, key);
   if (::connect(fd, reinterpret_cast<const sockaddr*>(&address), size) != 0 && errno != EINPROGRESS) {
@@ -74,6 +72,8 @@ bool Worker::begin_cancel(const sockaddr_storage& address, unsigned size, const 
     return false;
   }
   cancelling_.requests[canceller] = std::move(cancel);
+  const int64_t patience = directory_.settings().cancel_wait_timeout.count();
+  if (patience > 0) set_deadline(*canceller, core_.now() + patience);
   add(*canceller);
   return true;
 }

@@ -38,7 +38,7 @@ void Worker::connect(pool::Server& server) {
   server.member = target->member;
   server.term = target->term;
   server.config = directory_.loaded().number;
-  server.address = target->host + ":" + std::to_string(target->port);
+  server.address = target->address();
   Address ready;
   if (make_address(target->host, target->port, ready)) {
     post([this, id, host = target->host, port = target->port] { connect_to(id, host, {host}, port, ""); });

@@ -156,7 +156,7 @@ Answer check_member(Job& job) {
   if (!losses) return tl::unexpected(losses.error());
   warnings->insert(warnings->begin(), losses->begin(), losses->end());
   wire::JsonValue out = warnings_json(*warnings);
-  return out.set("bin_dir", install->bin_dir).set("to", install->major()).set("started", true);
+  return out.set("bin_dir", install->bin_dir).set("to", install->major()).set("started", true);  // read by 1.0.0
 }
 
 }  // namespace

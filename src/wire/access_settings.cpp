@@ -14,11 +14,13 @@ AccessSettings parse_access_settings(std::string_view config_json) {
       out.pg_hba.push_back(line.as_text() != nullptr ? *line.as_text() : format_json_value(line, JsonStyle::compact));
   }
   out.owns_pg_ident = section.boolean("pg_ident");
+  out.config_login = section.boolean("config_login");
   if (const auto* entries = section.as_object()) {
     for (const auto& [name, value] : *entries) {
       if (name == "require_tls" || value.is_null()) continue;
       if (!value.as_boolean()) out.problem = "pgdba_access." + name + ": expected true or false";
-      if (name != "pg_hba" && name != "pg_ident") out.problem = "pgdba_access." + name + ": unknown setting";
+      if (name != "pg_hba" && name != "pg_ident" && name != "config_login")
+        out.problem = "pgdba_access." + name + ": unknown setting";
     }
   } else if (!section.is_null()) {
     out.problem = "pgdba_access: expected a map";

@@ -10,14 +10,19 @@
 namespace pgdba::wire {
 
 inline constexpr std::string_view kAccessKey = "pgdba_access";
-// POST returns `generated`, `has_tls`, the stored `config_revision`, and in `poolers` the revision that each applies.
+// POST returns `generated`, `has_tls`, `has_password`, `container`, the stored `config_revision`, and in `poolers` the
+// revision that each applies.
 inline constexpr std::string_view kAccessStatus = "/pgdba/config/access";
+
+// GET needs no login. It returns the parts of the configuration that `pgdba status` evaluates.
+inline constexpr std::string_view kConfigSummary = "/pgdba/config/summary";
 
 enum class RequireTls { none, superuser, all };
 
 struct AccessSettings {
   std::vector<std::string> pg_hba;  // postgresql.pg_hba if it is enabled; empty: the generated rules apply
   bool owns_pg_ident = false;       // pg_ident.conf is rewritten even if postgresql.pg_ident is empty
+  bool config_login = false;        // GET /config requires the password of the REST API
   RequireTls require_tls = RequireTls::none;
   std::string problem;  // an invalid value in the section
   bool operator==(const AccessSettings&) const = default;

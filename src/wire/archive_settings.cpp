@@ -30,8 +30,7 @@ std::string pgbackrest_command(const std::string& stanza) {
 }
 
 std::string archive_command(const std::string& stanza) {
-  // Members of an earlier release set archive-push-queue-max, with which pgBackRest fails for the files that an agent
-  // archives from outside the data directory.
+  // Clusters have stored this text, and agents report any other as a conflict. It must therefore not change.
   return pgbackrest_command(stanza) +
          R"( $(case "%p" in /*) echo --reset-archive-push-queue-max;; esac) archive-push "%p")";
 }
@@ -71,6 +70,11 @@ void enforce_archive_settings(std::string_view config_json, int version, Postgre
 uint64_t archive_queue_limit(const BackupPlan& plan, uint64_t disk_bytes) {
   constexpr uint64_t kDefaultLimit = uint64_t{4} << 30;
   return plan.most_waiting > 0 ? static_cast<uint64_t>(plan.most_waiting) : std::min(kDefaultLimit, disk_bytes / 10);
+}
+
+// Only a checkpoint frees the space of discarded segments, so each member needs room to reach the next one.
+bool enforces_queue_limit(const BackupPlan& plan, uint64_t disk_bytes, uint64_t free_bytes, uint64_t max_wal_bytes) {
+  return plan.most_waiting > 0 || free_bytes < std::max(disk_bytes / 10, 2 * max_wal_bytes);
 }
 
 }  // namespace pgdba::wire

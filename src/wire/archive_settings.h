@@ -28,7 +28,10 @@ std::vector<std::string> archive_setting_warnings(std::string_view config_json, 
 // Replaces them if backups are enabled. `version` is a server_version_num.
 void enforce_archive_settings(std::string_view config_json, int version, PostgresParameters& parameters);
 
-// Unarchived WAL beyond this size is discarded, because a gap in the archive is better than a full disk.
+// Unarchived WAL within this size is never discarded.
 uint64_t archive_queue_limit(const BackupPlan& plan, uint64_t disk_bytes);
+// Whether WAL beyond that limit is discarded: if the operator has set the limit, or the disk is about to fill.
+// `max_wal_bytes` is the sum of max_wal_size over the members on that disk.
+bool enforces_queue_limit(const BackupPlan& plan, uint64_t disk_bytes, uint64_t free_bytes, uint64_t max_wal_bytes);
 
 }  // namespace pgdba::wire

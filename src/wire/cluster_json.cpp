@@ -185,6 +185,12 @@ Result<model::Status> parse_status(std::string_view text) {
       if (name.is_string()) status.retain_slots.emplace_back(view(name.get_string()));
     }
   }
+  if (auto members = inner_value(*object, "pgdba_positions"); members && members->is_object()) {
+    status.positions.term = Fields(*object).integer("pgdba_term");
+    for (const js::key_value_pair& member : members->get_object()) {
+      if (auto lsn = lsn_of(member.value())) status.positions.members[std::string(member.key().data(), member.key().size())] = *lsn;
+    }
+  }
   return status;
 }
 
@@ -200,6 +206,11 @@ std::string format_status(const model::Status& status) {
     w.key("retain_slots").begin_array();
     for (const std::string& name : status.retain_slots) w.text(name);
     w.end_array();
+  }
+  if (status.positions != model::RecordedPositions{}) {
+    w.integer("pgdba_term", status.positions.term).key("pgdba_positions").begin_object();
+    for (const auto& [name, lsn] : status.positions.members) w.unsigned_integer(name, lsn.bytes);
+    w.end_object();
   }
   w.end_object();
   return w.take();

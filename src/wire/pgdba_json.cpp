@@ -115,6 +115,15 @@ Result<model::TimelineRecord> parse_timeline(std::string_view text) {
     r.parent = f.timeline("parent");
     r.begins = f.lsn("begins").value_or(Lsn{});
     r.forced = f.boolean("forced", false);
+    r.replaces_older_copy = f.boolean("replaces_older_copy");
+    r.lossless = f.boolean("lossless");
+    if (const js::object* returns = f.object("returns")) {
+      Fields nonces(*returns);
+      for (const js::key_value_pair& each : *returns) {
+        const std::string_view position(each.key().data(), each.key().size());
+        if (const auto lsn = parse_lsn(position)) r.returns[*lsn] = nonces.text(position);
+      }
+    }
     return r;
   });
 }
@@ -124,6 +133,13 @@ std::string format_timeline(const model::TimelineRecord& r) {
   w.begin_object().integer("term", r.term).text("node", r.node).text("nonce", r.nonce);
   if (r.parent != 0) w.unsigned_integer("parent", r.parent).text("begins", format_lsn(r.begins));
   if (r.forced) w.boolean("forced", true);
+  if (r.replaces_older_copy) w.boolean("replaces_older_copy", true);
+  if (r.lossless) w.boolean("lossless", true);
+  if (!r.returns.empty()) {
+    w.key("returns").begin_object();
+    for (const auto& [lsn, nonce] : r.returns) w.text(format_lsn(lsn), nonce);
+    w.end_object();
+  }
   w.end_object();
   return w.take();
 }
@@ -143,6 +159,7 @@ Result<model::Promise> parse_promise(std::string_view text) {
     }
     p.may_lead = f.boolean("may_lead");
     p.run_id = f.text("run_id");
+    p.backlog = static_cast<uint64_t>(f.integer("backlog"));
     return p;
   });
 }
@@ -152,6 +169,7 @@ std::string format_promise(const model::Promise& p) {
   w.begin_object().text("state", word(kPromiseStates, p.state)).integer("term", p.term).text("leader", p.leader);
   w.key("position").begin_object().integer("term", p.position.term).unsigned_integer("tli", p.position.timeline);
   w.text("lsn", format_lsn(p.position.lsn)).end_object();
+  if (p.backlog != 0) w.unsigned_integer("backlog", p.backlog);
   w.boolean("may_lead", p.may_lead).text("run_id", p.run_id).end_object();
   return w.take();
 }
@@ -230,7 +248,6 @@ Result<model::PoolerRecord> parse_pooler(std::string_view text) {
     r.in_flight = f.integer("in_flight");
     r.drain_ms = f.integer("drain_ms");
     r.checks_lease = f.boolean("checks_lease");
-    r.supports_upgrade = f.boolean("supports_upgrade");
     r.blocked_by = f.text("blocked_by");
     r.version = f.text("pgdba");
     if (const auto* object = f.object("load")) {
@@ -248,7 +265,7 @@ std::string format_pooler(const model::PoolerRecord& r) {
   w.integer("held", r.held).integer("in_flight", r.in_flight);
   if (r.drain_ms != 0) w.integer("drain_ms", r.drain_ms);
   if (r.checks_lease) w.boolean("checks_lease", true);
-  if (r.supports_upgrade) w.boolean("supports_upgrade", true);
+  w.boolean("supports_upgrade", true);  // agents of 1.0.0 require it
   if (!r.blocked_by.empty()) w.text("blocked_by", r.blocked_by);
   if (!r.version.empty()) w.text("pgdba", r.version);
   if (r.clients >= 0)

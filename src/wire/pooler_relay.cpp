@@ -58,19 +58,13 @@ JsonValue keys_for_poolers(const model::ClusterView& view) {
   if (view.config)
     add(keys::config, *view.config, [&](const auto& config) { return config_for_poolers(config, view.config_json); });
   for (const auto& [name, member] : view.members) add(keys::member(name), member, member_for_poolers);
-  // Of the other poolers, only two things matter: whether one runs on another host, and the longest drain timeout.
-  // Names begin with the host.
-  if (!view.poolers.empty()) {
-    for (auto [name, entry] : {*view.poolers.begin(), *view.poolers.rbegin()}) {
-      entry.value = {};
-      entry.mod = entry.create;
-      add(keys::pooler(name), entry, format_pooler);
-    }
+  // Of the other poolers, only the host in the name, the drain timeout and the load matter.
+  for (auto [name, entry] : view.poolers) {
+    const model::PoolerRecord& all = entry.value;
+    entry.value = {.drain_ms = all.drain_ms, .clients = all.clients, .waiting = all.waiting};
+    entry.mod = entry.create;
+    add(keys::pooler(name), entry, format_pooler);
   }
-  const auto slowest =
-      std::ranges::max_element(view.poolers, {}, [](const auto& each) { return each.second.value.drain_ms; });
-  if (slowest != view.poolers.end() && slowest->second.value.drain_ms != 0)
-    add(keys::pooler(slowest->first), slowest->second, format_pooler);
   return out;
 }
 

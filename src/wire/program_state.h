@@ -17,14 +17,12 @@ struct ProgramState {
   bool outdated = false;
   std::string running_version{}, installed_version{};  // of PostgreSQL
   std::string problem{};                               // why the installed program cannot be used
-  std::string manual_restart{};                        // the command, if a restart would disconnect clients
   std::vector<int64_t> draining{};                     // replaced pooler processes that still have clients
   [[nodiscard]] std::string label() const;             // "the agent on db1"
 };
 
 JsonValue programs_json(const std::vector<ProgramState>& programs);
 std::string format_programs(const std::vector<ProgramState>& programs);
-// Fails for the response of a version that does not have this route.
 Result<std::vector<ProgramState>> parse_programs(std::string_view text);
 
 }  // namespace pgdba::wire

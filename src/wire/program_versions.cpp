@@ -24,8 +24,7 @@ ProgramVersions differing_versions(const model::ClusterView& view) {
   for (const auto& [name, member] : view.members) {
     if (member.value.runs_pgdba()) versions.members[name] = member.value.pgdba_version;
   }
-  for (const auto& [name, pooler] : view.poolers)
-    versions.poolers[name] = pooler.value.version.empty() ? std::string(kFirstVersion) : pooler.value.version;
+  for (const auto& [name, pooler] : view.poolers) versions.poolers[name] = pooler.value.version;
   return names_by_version(versions).size() > 1 ? versions : ProgramVersions{};
 }
 

@@ -3,14 +3,10 @@
 
 #include <map>
 #include <string>
-#include <string_view>
 
 #include "model/cluster.h"
 
 namespace pgdba::wire {
-
-// Poolers of this version do not register their version, and agents do not report the versions of others.
-inline constexpr std::string_view kFirstVersion = "0.1.0";
 
 struct ProgramVersions {
   std::map<std::string, std::string> members;  // by name; without those that run Patroni
@@ -22,7 +18,7 @@ struct ProgramVersions {
 // Empty if all registered members and poolers run the same version.
 ProgramVersions differing_versions(const model::ClusterView& view);
 
-// "0.1.0 on db2, pooler db2-6432; 1.0.0 on db1"
+// "1.0.0 on db2, pooler db2-6432; 1.1.0 on db1"
 std::string describe_versions(const ProgramVersions& versions);
 
 }  // namespace pgdba::wire

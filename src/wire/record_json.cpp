@@ -54,6 +54,20 @@ void write_names(JsonWriter& w, std::string_view name, const std::set<std::strin
   w.end_array();
 }
 
+std::optional<model::Position> read_position(Fields& f, std::string_view name) {
+  const js::object* inner = f.object(name);
+  if (inner == nullptr) return std::nullopt;
+  Fields fields(*inner);
+  const model::Position position{fields.integer("term"), fields.timeline("tli"), fields.lsn("lsn").value_or(Lsn{})};
+  if (auto read = fields.result(true); !read) f.wrong(name, read.error().text);
+  return position;
+}
+
+void write_position(JsonWriter& w, std::string_view name, const model::Position& position) {
+  w.key(name).begin_object().integer("term", position.term).unsigned_integer("tli", position.timeline);
+  w.text("lsn", format_lsn(position.lsn)).end_object();
+}
+
 using Timelines = std::map<uint32_t, model::TimelineRecord>;
 
 Timelines read_timelines(Fields& f) {
@@ -88,12 +102,7 @@ Result<model::DataWord> parse_data_word(std::string_view text) {
   check_version(f);
   model::DataWord word;
   word.system_id = system_id(f);
-  if (const js::object* inner = f.object("position")) {
-    Fields position(*inner);
-    word.position =
-        model::Position{position.integer("term"), position.timeline("tli"), position.lsn("lsn").value_or(Lsn{})};
-    if (auto read = position.result(true); !read) f.wrong("position", read.error().text);
-  }
+  word.position = read_position(f, "position");
   word.nonce = f.text("nonce");
   word.may_lead = f.boolean("may_lead", true);
   word.run_id = f.text("run_id");
@@ -107,13 +116,7 @@ Result<model::DataWord> parse_data_word(std::string_view text) {
 std::string format_data_word(const model::DataWord& word) {
   JsonWriter w;
   w.begin_object().integer("version", kVersion).text("system_id", fmt::format("{}", word.system_id));
-  if (word.position) {
-    w.key("position")
-        .begin_object()
-        .integer("term", word.position->term)
-        .unsigned_integer("tli", word.position->timeline);
-    w.text("lsn", format_lsn(word.position->lsn)).end_object();
-  }
+  if (word.position) write_position(w, "position", *word.position);
   w.text("nonce", word.nonce).boolean("may_lead", word.may_lead).text("run_id", word.run_id);
   w.integer("term", word.term).text("leader", word.leader);
   write_names(w, "members", word.members);
@@ -134,6 +137,7 @@ Result<model::ClusterRecord> parse_cluster_record(std::string_view text) {
   record.leader = f.text("leader");
   record.members = names(f, *object, "members");
   record.timelines = read_timelines(f);
+  record.acknowledged = read_position(f, "acknowledged").value_or(model::Position{});
   return f.result(std::move(record));
 }
 
@@ -143,6 +147,7 @@ std::string format_cluster_record(const model::ClusterRecord& record) {
   w.integer("term", record.term).text("leader", record.leader);
   write_names(w, "members", record.members);
   write_timelines(w, record.timelines);
+  if (record.acknowledged.timeline != 0) write_position(w, "acknowledged", record.acknowledged);
   w.end_object();
   return w.take();
 }

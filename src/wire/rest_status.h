@@ -84,13 +84,13 @@ struct PgdbaStatus {
   std::string remote_source{};              // of a standby leader: HOST:PORT or "archive"; empty: it receives no WAL
   bool wal_in_doubt = false;                // its WAL may be incomplete, so it will not lead (H4)
   std::vector<std::string> problems{};      // like `warnings`, but the cluster is not healthy while there is one
-  std::optional<bool> agent_login{};        // whether PostgreSQL accepts a new login of the agent; absent: an older agent
+  std::optional<bool> agent_login{};        // whether PostgreSQL accepts a new login of the agent
   // How much longer the replica lease rules out an election. Absent: only lock_ms applies. 0: there is no support.
   std::optional<int64_t> support_ms{};
   std::string situation_name{};             // see docs/states.md
   bool cannot_reach_leader = false;         // connections to the leader's PostgreSQL fail
   bool config_pending = false;              // etcd has a newer dynamic configuration than config_revision
-  std::optional<DataFlow> flow{};           // absent: PostgreSQL did not answer, or an older agent
+  std::optional<DataFlow> flow{};           // absent: PostgreSQL did not answer
   bool operator==(const PgdbaStatus&) const = default;
 };
 

@@ -226,13 +226,10 @@ void find_supported_leader(Sight& out, std::map<std::string, MemberSight>& membe
 }
 
 // A removed server that runs again registers itself and streams. It stays in the list while commits depend on it.
-void drop_removed_servers(Sight& out, std::map<std::string, MemberSight>& members, bool all_expected) {
+void drop_removed_servers(Sight& out, std::map<std::string, MemberSight>& members) {
   std::erase_if(members, [&](const auto& entry) {
     const auto& [name, member] = entry;
-    // Earlier versions set only Patroni's tags.
-    const bool excluded = member.tags.nosync && member.tags.nofailover && member.tags.noloadbalance;
-    if (!member.tags.other.contains(kRemovedTag) && !(all_expected && member.endpoint.empty() && excluded))
-      return false;
+    if (!member.tags.other.contains(kRemovedTag)) return false;
     const bool needed = out.leader == name || member.in_sync();
     (needed ? out.problems : out.warnings)
         .push_back(fmt::format(
@@ -265,13 +262,13 @@ void judge_members(Sight& out, std::map<std::string, MemberSight>& members, cons
   }
 }
 
-// From the agent with the most recent view of etcd, among those that report versions.
+// From the agent with the most recent view of etcd.
 ProgramVersions reported_versions(const std::vector<MemberAnswers>& answers) {
   ProgramVersions versions;
   int64_t newest = -1;
   for (const MemberAnswers& answer : answers) {
     const auto& status = answer.status;
-    if (!answer.report || !status || !status->pgdba || status->pgdba->version == kFirstVersion) continue;
+    if (!answer.report || !status || !status->pgdba) continue;
     if (status->dcs_last_seen.value_or(0) <= newest) continue;
     newest = status->dcs_last_seen.value_or(0);
     versions = answer.report->versions;
@@ -342,8 +339,7 @@ bool Sight::soon_in_sync(const MemberSight& member) const {
   return std::ranges::any_of(members, [](const MemberSight& other) { return other.role == "quorum_standby"; });
 }
 
-Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<MemberAnswers>& answers, WallTime now,
-                    bool all_expected) {
+Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<MemberAnswers>& answers, WallTime now) {
   Sight out;
   std::map<std::string, MemberSight> members;
   auto member_named = [&](const std::string& name) -> MemberSight& {
@@ -386,7 +382,7 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
   // All responding members report that the lock is free, so the name in the report is outdated.
   if (out.answers > 0 && all_unlocked) out.leader.reset();
   find_supported_leader(out, members);
-  drop_removed_servers(out, members, all_expected);
+  drop_removed_servers(out, members);
   judge_members(out, members, report, now);
   mark_stalled_members(out);
   for (const MemberSight& member : out.members) {

@@ -18,7 +18,7 @@
 namespace pgdba::wire {
 
 // The situation_name of a member whose agent does not run PostgreSQL because of a major upgrade.
-inline constexpr std::string_view kUpgrading = "upgrading", kKeptBack = "kept_back";
+inline constexpr std::string_view kUpgrading = "upgrading", kKeptBack = "kept_back", kKeepsWrites = "keeps_writes";
 
 struct AskedMember {
   std::string name;
@@ -53,6 +53,9 @@ struct MemberSight {
   [[nodiscard]] bool in_sync() const { return role == "quorum_standby" || role == "sync_standby"; }
   [[nodiscard]] bool replicates() const;  // streams, or replays the archive because of the nostream tag
   [[nodiscard]] bool kept_back() const { return status && status->pgdba && status->pgdba->situation_name == kKeptBack; }
+  [[nodiscard]] bool keeps_writes() const {  // that the leader lacks
+    return status && status->pgdba && status->pgdba->situation_name == kKeepsWrites;
+  }
   [[nodiscard]] bool stays_stopped_in_pause() const;  // its agent runs, but does not start PostgreSQL
 };
 
@@ -104,9 +107,7 @@ struct MemberAnswers {
 const ClusterReport* best_report(const std::vector<MemberAnswers>& answers);
 
 // An answer counts for the member that names itself in it, else for the one that was asked.
-// `all_expected`: `expected` is the cluster's list of servers, so a member beyond it has just joined or was removed.
-Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<MemberAnswers>& answers, WallTime now,
-                    bool all_expected = false);
+Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<MemberAnswers>& answers, WallTime now);
 
 // The note on an old etcd (dcs/health.cpp), which only doctor and JSON show. Its wording varies by release.
 inline bool is_etcd_version_note(const std::string& text) {

@@ -24,13 +24,14 @@ def read(stack):
 @EVERY
 def test_same_containers_ports_and_network(bare, files):
     config = read(bare(files=files))
-    if files == OURS:  # runs once, touches nothing
+    if files == OURS:  # runs once, and writes only the secrets
         check = config["services"].pop("check-env")
-        assert check["command"] == ["check-env"] and check["network_mode"] == "none" and "volumes" not in check
+        assert check["command"] == ["check-env"] and check["network_mode"] == "none" and [volume["source"] for volume in check["volumes"]] == ["secrets"]
     assert set(config["services"]) == {*ETCDS, *NODES, "pgbouncer"}
     published = {}
     for name, service in config["services"].items():
-        assert service["container_name"] == service["hostname"] == name and list(service["networks"]) == ["pgdba-net"]
+        assert service["container_name"] == service["hostname"] == name
+        assert set(service["networks"]) == {"pgdba-net", *(["etcd-peers"] if files == OURS and name in ETCDS else [])}
         assert service["healthcheck"]["test"] and service["restart"] == "unless-stopped"
         for port in service.get("ports", []):
             assert port["host_ip"] == "127.0.0.1"
@@ -40,7 +41,7 @@ def test_same_containers_ports_and_network(bare, files):
         wanted |= {port: (name, 5432), rest: (name, 8008)}
     assert published == wanted
     assert config["networks"]["pgdba-net"]["name"] == "pgdba-net"
-    shared = ["backup"] if files == OURS else []
+    shared = ["backup", "secrets"] if files == OURS else []
     assert set(config["volumes"]) == {*(f"{name}-data" for name in [*ETCDS, *NODES]), *shared}
     for name in NODES:  # data outlives the container
         assert [volume["source"] for volume in config["services"][name]["volumes"]] == [f"{name}-data", *shared]
@@ -61,7 +62,7 @@ def test_a_missing_password_is_one_clear_line(bare, files, name, value):
 
 def test_the_deployments_share_no_volume(bare):
     names = [volume["name"] for files in (OURS, SPILO, PACKAGES) for volume in read(bare(files=files))["volumes"].values()]
-    assert len(names) == len(set(names)) == 19
+    assert len(names) == len(set(names)) == 20
 
 
 def test_spilo_is_what_the_guide_names(bare):

@@ -96,7 +96,8 @@ def test_odd_passwords_work(odd):
 def test_settings_reach_postgresql_and_the_pooler(odd):
     assert odd.sql("select current_setting('max_connections'), current_setting('shared_buffers'), current_setting('synchronous_standby_names')",
                    5432) == ("60", "64MB", "")
-    status, text = http("http://127.0.0.1:8008/config")
+    assert http("http://127.0.0.1:8008/config")[0] == 401
+    status, text = http("http://127.0.0.1:8008/config", credentials=("admin", REST_PASSWORD))
     assert status == 200 and re.search(r'"ttl": ?20\b', text), text
     assert '"scope": "other-scope"' in http("http://127.0.0.1:8008/cluster")[1]
     shown = odd.sh("psql -h 127.0.0.1 -p 6432 -U postgres pgbouncer -XAtc 'show config'").out
@@ -128,7 +129,7 @@ def test_a_pooler_that_cannot_ask_for_passwords_is_not_healthy(odd):
 
 
 def test_rest_writes_are_closed_by_two_settings(odd):
-    """Reading stays open, as with Patroni; guide_test.py shows that without the two writing is open, too."""
+    """Reading stays open, as with Patroni; guide_test.py shows that without the two a switchover is open, too."""
     url, body = "http://127.0.0.1:8008", {"leader": "pg-primary"}
     assert http(f"{url}/cluster")[0] == 200
     assert http(f"{url}/switchover", body)[0] == 401

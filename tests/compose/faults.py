@@ -105,7 +105,7 @@ FAULTS = [
     Fault("network disconnect of the primary", disconnect, connect, "another", errors="in flight"),
     Fault("docker kill of a replica", stop_rest(lambda leader: others(leader)[:1]), start_rest(lambda leader: others(leader)[:1]), "same",
           errors="none"),
-    Fault("docker kill of both replicas", stop_rest(others), start_rest(others), "same"),
+    Fault("docker kill of both replicas", stop_rest(others), start_rest(others), "same", while_hurt="nothing", hurt_for=13.0),
     Fault("docker kill of the primary and a replica", stop_rest(lambda leader: [leader, others(leader)[0]]),
           start_rest(lambda leader: [leader, others(leader)[0]]), while_hurt="nothing"),
     Fault("docker kill of one etcd", stop_rest(lambda _: ETCDS[:1]), start_rest(lambda _: ETCDS[:1]), "same", errors="none"),

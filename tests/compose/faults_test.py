@@ -64,7 +64,7 @@ def test_no_error_with_transaction_recovery(stack, name):
 def no_replica_lease(stack):
     def configure(seconds):
         url = f"http://127.0.0.1:{NODES[stack.wait_healthy().leader()][1]}"
-        assert http(f"{url}/config", {"failure_timeout": seconds}, method="PATCH")[0] == 200
+        assert http(f"{url}/config", {"failure_timeout": seconds}, ("pgdba", stack.secret("rest")), method="PATCH")[0] == 200
         wait_until("the setting applies", 30, lambda: ("support_ms" in http(f"{url}/patroni")[1]) == bool(seconds))
     configure(0)
     yield

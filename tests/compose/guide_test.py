@@ -8,7 +8,7 @@ import time
 import pytest
 
 from harness.waiting import wait_until
-from stack import ETCDS, NODES, docker
+from stack import ETCDS, NODES, docker, http
 
 ALL = [*ETCDS, *NODES, "pgbouncer"]
 
@@ -125,6 +125,35 @@ def test_replication_rows(home):
     rows = home.sql("select count(*), count(distinct client_addr), min(state), max(sent_lsn - replay_lsn) >= 0 from pg_stat_replication", 5432)
     assert rows == ("2", "2", "streaming", "t")
     assert sorted(home.column("select application_name from pg_stat_replication", 5432)) == ["pg-replica-1", "pg-replica-2"]
+
+
+def test_the_configuration_needs_a_password(home):
+    """Any user of the host could change it through the REST API or etcd, and settings can run commands."""
+    url, login = "http://127.0.0.1:8008", ("pgdba", home.secret("rest"))
+    for method, path in (("GET", "config"), ("PATCH", "config"), ("PUT", "config"), ("POST", "failover"), ("POST", "restart"), ("POST", "reinitialize"),
+                         ("POST", "reload"), ("POST", "recovery"), ("DELETE", "switchover")):
+        assert http(f"{url}/{path}", None if method == "GET" else {}, method=method)[0] == 401, (method, path)
+    assert http(f"{url}/config", credentials=login)[0] == 200
+    for option, error in (("", "permission denied"), ("-e ETCDCTL_USER=", "user name is empty")):
+        for words in ("get /service/local-ha/config", "put /service/local-ha/other value"):
+            refused = home.compose(f"exec -T {option} etcd1 etcdctl {words}", check=False)
+            assert refused.code != 0 and error in refused.err, refused
+    home.keeps_quiet([home.secret("rest"), home.secret("etcd")])
+
+
+def test_only_etcd_reaches_its_peer_port(home):
+    """The port accepts Raft messages, and thereby any change, without a password."""
+    for name in ETCDS:
+        networks = json.loads(docker("inspect", "-f", "{{json .NetworkSettings.Networks}}", name))
+        shared, private = networks.pop("pgdba-net")["IPAddress"], networks.popitem()[1]
+        assert home.sh(f"docker exec pgbouncer bash -c ': < /dev/tcp/{shared}/2379'").code == 0
+        assert "Connection refused" in home.sh(f"docker exec pgbouncer bash -c ': < /dev/tcp/{shared}/2380'", check=False).err
+        assert docker("exec", "pgbouncer", "getent", "hosts", name).split()[0] == shared
+        # Without an address on the bridge, the host has no route to the private network.
+        (bridge,) = json.loads(home.sh(f"ip -json address show br-{private['NetworkID'][:12]}").out)
+        assert [address for address in bridge["addr_info"] if address["family"] == "inet"] == []
+    members = json.loads(docker("network", "inspect", "-f", "{{json .Containers}}", private["NetworkID"]))
+    assert {member["Name"] for member in members.values()} == set(ETCDS)
 
 
 def test_stop_and_start_of_a_replica(home):

@@ -20,7 +20,7 @@ def test_upgrade_survives_new_containers(bare):
     stack.sh("../../bin/pgdba cluster connect --name here --patroni-url http://localhost:8008 --pg-host localhost")
     with writers(stack.pooled()) as journal:
         for option in (f"--pg-bin-dir {programs(18)}", "--finish"):
-            stack.sh(f"../../bin/pgdba cluster upgrade {option} --yes --timeout 120", seconds=300)
+            stack.sh(f"../../bin/pgdba cluster upgrade {option} --yes --timeout 120", seconds=300, environment=stack.rest_environment())
     stack.compose("down")
     stack.up()
     stack.wait_healthy()

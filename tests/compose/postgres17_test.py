@@ -17,8 +17,8 @@ def copies(stack, leader):
 def test_a_failover_slot_is_on_all_nodes_and_survives_the_leader(home):
     pgdba(home, "cluster connect --name here --patroni-url http://localhost:8008 --pg-host localhost")
     pgdba(home, "cluster config set postgresql.parameters.wal_level=logical postgresql.parameters.sync_replication_slots=on "
-                f"'slots={json.dumps(APP)}' --yes")
-    pgdba(home, "cluster restart --pending --yes")
+                f"'slots={json.dumps(APP)}' --yes", environment=home.rest_environment())
+    pgdba(home, "cluster restart --pending --yes", environment=home.rest_environment())
     home.wait_healthy()
     old = home.leader()
     wait_until("the leader has the slot", 30, lambda: home.sql("select count(*) from pg_replication_slots where slot_name = 'app'")[0] == "1")

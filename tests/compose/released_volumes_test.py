@@ -4,7 +4,7 @@ import shutil
 import subprocess
 
 from harness.waiting import wait_until
-from stack import ETCDS, NODES, ROOT, docker
+from stack import ETCDS, NODES, ROOT, docker, http
 
 VOLUMES = [f"pgdba_{name}-data" for name in (*ETCDS, *NODES)]
 
@@ -32,4 +32,5 @@ def test_up_opens_the_released_volumes(bare):
     stack.wait_healthy()
     # A health check that asks for what an old volume lacks would show only here.
     wait_until("every container is healthy", 60, lambda: {stack.health(name) for name in (*ETCDS, *NODES, "pgbouncer")} == {"healthy"}, every=0.5)
-    assert docker("volume", "ls", "-q", "--filter", "label=com.docker.compose.project=pgdba").split() == sorted([*VOLUMES, "pgdba_backup"])
+    assert docker("volume", "ls", "-q", "--filter", "label=com.docker.compose.project=pgdba").split() == sorted([*VOLUMES, "pgdba_backup", "pgdba_secrets"])
+    assert http("http://127.0.0.1:8008/config")[0] == 401

@@ -143,6 +143,14 @@ class Stack:
         finally:
             shutil.rmtree(self.folder, ignore_errors=True)
 
+    def secret(self, name):
+        """A generated password: "rest" or "etcd"."""
+        return docker("exec", "pgbouncer", "cat", f"/var/lib/pgdba-secrets/{name}")
+
+    def rest_environment(self):
+        """For commands on a cluster that `cluster connect` has registered."""
+        return {**self.environment(), "PGDBA_REST_USER": "pgdba", "PGDBA_REST_PASSWORD": self.secret("rest")}
+
     def endpoints(self, ports=None, **options):
         return Endpoints(tuple(ports or (port for port, _ in NODES.values())), passfile=str(self.passfile), **options)
 

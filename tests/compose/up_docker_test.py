@@ -216,7 +216,7 @@ def test_rest_credentials_of_env_are_used_and_up_applies_what_changed_there(clus
         cluster.write_env()
         pgdba(cluster, "up --docker")
     leader = cluster.leader()
-    assert http(f"http://127.0.0.1:{NODES[leader][1]}/reload", {})[0] == 202, "open again"
+    assert http(f"http://127.0.0.1:{NODES[leader][1]}/reload", {}, ("pgdba", cluster.secret("rest")))[0] == 202, "the generated password again"
 
 
 def test_faults_by_name(cluster):
@@ -244,6 +244,7 @@ def test_backups_go_to_a_volume_and_come_back_beside_the_cluster(cluster):
     nobody_there = pgdba(cluster, "backup enable --yes", code=None)
     cluster.write_env()
     assert nobody_there.code == 1 and "127.0.0.1:1" in nobody_there.err, nobody_there
+    pgdba(cluster, "cluster config set postgresql.parameters.shared_preload_libraries=pg_prewarm --yes")
     made = pgdba(cluster, "backup enable --yes -o json")
     assert json.loads(made.out)["read_from"] != json.loads(pgdba(cluster, "status -o json").out)["leader"], made
     pgdba(cluster, """psql -- -c "create table kept as select 42" -c "select pg_create_restore_point('whole')" -c "drop table kept" """)
@@ -251,8 +252,10 @@ def test_backups_go_to_a_volume_and_come_back_beside_the_cluster(cluster):
     try:
         pgdba(cluster, "restore --to whole --as scratch --timeout 240", seconds=500)
         assert pgdba(cluster, "psql --name scratch -- -Atc 'table kept'").out.strip() == "42"
+        assert pgdba(cluster, "psql --name scratch -- -Atc 'show max_worker_processes'").out.strip() == "0"
     finally:
-        pgdba(cluster, "down --name scratch --purge --yes", code=None)
+        purged = pgdba(cluster, "down --name scratch --purge --yes", code=None)
+    assert "was removed" in purged.err and "are kept" not in purged.err, "the backup volume of the copy is empty"
     assert len(json.loads(pgdba(cluster, "backup list -o json").out)["backups"]) == 1
     pgdba(cluster, "backup disable --yes")
 
@@ -272,9 +275,14 @@ def test_down_keeps_data_and_purge_leaves_nothing(cluster):
     assert "no member is reachable" in pgdba(cluster, "status", code=5).err
     pgdba(cluster, "up")
     assert cluster.sql("select answer from kept") == ("42",) and cluster.sql("select system_identifier from pg_control_system()") == before
+    assert "is pgdba_backup, not other" in pgdba(cluster, "down --purge --delete-volume other --yes", code=2).err
+    assert "except for backups" not in pgdba(cluster, "down --purge --delete-volume pgdba_backup --dry-run").out
     assert "nothing was changed" in pgdba(cluster, "down --purge", code=3).err
-    assert "was removed" in pgdba(cluster, "down --purge --yes").err
+    docker("exec", "pg-primary", "touch", "/backup/kept")
+    purged = pgdba(cluster, "down --purge --yes").err
+    assert "was removed" in purged and "docker volume rm pgdba_backup" in purged
     assert containers() == {}
+    docker("volume", "rm", "pgdba_backup")
     for kind in ("volume", "network"):
         assert docker(kind, "ls", "-q", "--filter", "label=com.docker.compose.project=pgdba") == ""
     assert (cluster.work / ".env").exists()

@@ -109,7 +109,7 @@ class UpCluster(Probe):
                               timeout=TIMEOUT, env={"PATH": os.environ["PATH"], "PGPASSFILE": f"{self.directory}/pgpass"})
 
     def commands(self):
-        if "pgdba_backup" in json.loads(fetch(self.url(self.settle()[0], "config"))[1]):
+        if "pgdba_backup" in json.loads(fetch(self.url(self.settle()[0], "config"), headers=self.login)[1]):
             wait_for("the leader has surveyed the repository", lambda: self.status()["backup"]["newest_wal"])
         for line in COMMANDS + ELSEWHERE:
             yield from self.command(line, named=line in COMMANDS and line != "no-such-command")

@@ -1,7 +1,4 @@
-"""The stored results of the parts of `make long` and `make check-all`. They are outside the repository, so that all clones share them.
-
-`make long-record` copies the last result of each part to RECORD, a tracked file, which makes it available on other machines.
-"""
+"""The stored results of the parts of `make long` and `make check-all`. They are outside the repository, so that all clones share them."""
 from __future__ import annotations
 
 import contextlib
@@ -20,7 +17,6 @@ from . import machine
 
 # Variables that say where something is stored or that only add output. Any other PGDBA_ variable can shorten or change a test.
 NEUTRAL_VARIABLES = {"PGDBA_TREES", "PGDBA_VERSIONS", "PGDBA_DEBIAN_MIRROR", "PGDBA_TEST_DIR", "PGDBA_TIMINGS", "PGDBA_PICTURES"}
-RECORD = "tests/long-results.jsonl"
 DOCUMENTATION = re.compile(r"docs/.*|.*\.md|LICENSE")
 CODE_IN_MARKDOWN = re.compile(rb"^```.*?^```|`[^`]+`", re.M | re.S)
 
@@ -52,7 +48,7 @@ def active_variables() -> list[tuple[str, str]]:
 
 def commit() -> str:
     """A plus sign means uncommitted changes, or variables that change a test."""
-    modified = git("status", "--porcelain", "--", f":!{RECORD}") or active_variables()
+    modified = git("status", "--porcelain") or active_variables()
     return git("rev-parse", "--short=7", "HEAD").strip() + ("+" if modified else "")
 
 
@@ -61,7 +57,7 @@ def source_hash(manual: bool = False) -> str:
     digest = hashlib.sha256()
     for name in sorted(set(git("ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0"))):
         path = machine.ROOT / name
-        if not path.is_file() or name == RECORD:
+        if not path.is_file():
             continue
         if not DOCUMENTATION.fullmatch(name):
             content = path.read_bytes() + bytes([path.stat().st_mode & 0o100])
@@ -96,18 +92,14 @@ def locked(part: str) -> Iterator[bool]:
         yield acquired
 
 
-def write(path: pathlib.Path, objects: Iterable[dict[str, object]]) -> None:
-    """Replaces the file atomically, with one JSON object on each line."""
+def store(part: str, attempt: Attempt) -> None:
+    """Replaces the file atomically."""
+    path = directory(part) / f"{attempt.sources}.json"
     temporary = path.with_suffix(f".{os.getpid()}")
     with open(temporary, "w") as file:
-        file.writelines(f"{json.dumps(fields)}\n" for fields in objects)
-        file.flush()
+        print(json.dumps(dataclasses.asdict(attempt)), file=file, flush=True)
         os.fsync(file.fileno())
     temporary.replace(path)
-
-
-def store(part: str, attempt: Attempt) -> None:
-    write(directory(part) / f"{attempt.sources}.json", [dataclasses.asdict(attempt)])
 
 
 def read(path: pathlib.Path) -> Attempt | None:
@@ -119,23 +111,9 @@ def read(path: pathlib.Path) -> Attempt | None:
 
 
 def stored(part: str) -> list[Attempt]:
-    """The attempts on this machine."""
     return list(filter(None, map(read, directory(part).glob("*.json"))))
 
 
-def recorded() -> dict[str, Attempt]:
-    path = machine.ROOT / RECORD
-    try:
-        lines = map(json.loads, path.read_text().splitlines() if path.exists() else [])
-        return {fields.pop("part"): Attempt(**fields) for fields in lines}
-    except (ValueError, TypeError, KeyError, AttributeError) as error:
-        sys.exit(f"tools/test: could not read {RECORD}: {error}; restore it with git checkout, then run make long-record")
-
-
-def write_record(results: dict[str, Attempt]) -> None:
-    write(machine.ROOT / RECORD, ({"part": part, **dataclasses.asdict(attempt)} for part, attempt in results.items()))
-
-
-def latest(candidates: Iterable[Attempt | None], sources: str | None = None) -> Attempt | None:
-    matching = (attempt for attempt in candidates if attempt and sources in (None, attempt.sources))
+def latest(candidates: Iterable[Attempt], sources: str | None = None) -> Attempt | None:
+    matching = (attempt for attempt in candidates if sources in (None, attempt.sources))
     return max(matching, key=lambda attempt: attempt.started, default=None)

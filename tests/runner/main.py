@@ -8,7 +8,7 @@ import signal
 import subprocess
 import sys
 
-from . import conda, machine, parts, stages
+from . import conda, machine, pairs, parts, stages
 from .session import Session
 from .suites import GROUPS, PARTS, SUITES, family
 
@@ -39,7 +39,7 @@ def obstacles(names: list[str]) -> dict[str, str]:
 
 def run_together(session: Session, names: list[str]) -> None:
     suites = [SUITES[name] for name in names]
-    if stages.build_programs(session, suites):
+    if stages.prepare(session, suites):
         stages.run(session, suites)
 
 
@@ -56,17 +56,22 @@ def run(session: Session, arguments: list[str]) -> None:
     for test, reason in conda.left_out().items():
         session.leave_out(test, reason)
     run_together(session, [name for name in names if name not in PARTS])
-    for name in filter(PARTS.__contains__, names):
-        parts.run(session, name, again=name in arguments)
+    shared = [name for name in names if name in PARTS and PARTS[name].shares_machine]
+    if len(shared) < 2 or machine.JOBS < 2:
+        shared = []
+    for name in names:
+        if name in PARTS and name not in shared:
+            parts.run(session, name, again=name in arguments)
+    pairs.run(session, shared, again=arguments)
 
 
 def main(arguments: list[str]) -> int:
-    if arguments in (["long-status"], ["long-record"]):
-        print(parts.status() if arguments == ["long-status"] else parts.record())
+    if arguments == ["long-status"]:
+        print(parts.status())
         return 0
     unknown = [name for name in arguments if name not in SUITES and name not in GROUPS]
     if unknown or not arguments:
-        print(*(f"tools/test: there is no suite {name}" for name in unknown), "usage: tools/test NAME... | long-status | long-record",
+        print(*(f"tools/test: there is no suite {name}" for name in unknown), "usage: tools/test NAME... | long-status",
               f"suites: {' '.join(SUITES)}", f"groups: {' '.join(GROUPS)}", sep="\n", file=sys.stderr)
         return 2
     os.chdir(machine.ROOT)

@@ -9,13 +9,15 @@ import signal
 import time
 from typing import Iterator
 
+from blackbox.harness import searches
+
 from . import attempts, stages
 from .attempts import Attempt
 from .results import Result, skip_is_allowed
 from .session import Session, clock
 from .suites import LONG, PARTS
 
-LIMIT_SECONDS = 40 * 60  # for a part of make long, not counting the release build
+LIMIT_SECONDS = max(20 * 60, searches.scaled(20 * 60))  # for a part of make long, not counting the builds and downloads that precede it
 
 
 class TimeLimit(BaseException):
@@ -57,7 +59,7 @@ def run(session: Session, name: str, again: bool) -> None:
 
 def run_locked(session: Session, name: str, again: bool) -> None:
     sources = sources_of(name)
-    earlier = attempts.latest(attempts.stored(name), sources)  # a result from another machine does not skip a part
+    earlier = attempts.latest(attempts.stored(name), sources)
     if earlier and earlier.outcome == "passed" and not again:
         line = f"not run again: {name} passed with the same sources at {earlier.commit}; tools/test {name} repeats it"
         print(line)
@@ -65,43 +67,33 @@ def run_locked(session: Session, name: str, again: bool) -> None:
         return
     attempt = Attempt(sources, "unfinished", attempts.commit(), datetime.datetime.now(datetime.timezone.utc).isoformat())
     attempts.store(name, attempt)
-    print(f"\n==== {name}")
+    seed = [f"PGDBA_SEED={searches.SEED}"] if PARTS[name].random else []
+    print(f"\n==== {name}", *seed)
+    if seed:
+        session.note(f"to repeat its seed: {seed[0]} make {name}")
     first = len(session.results)
-    built = stages.build_programs(session, [PARTS[name]])
+    prepared = stages.prepare(session, [PARTS[name]])
     started = time.monotonic()
     try:
         with time_limit(LIMIT_SECONDS if name in LONG else 0):
-            if built:
+            if prepared:
                 stages.run(session, [PARTS[name]])
     except TimeLimit:
         session.fail(f"{name} was stopped after {clock(LIMIT_SECONDS)}; divide it as tests/README.md describes")
     if sources_of(name) != sources:
         session.fail(f"the sources changed while {name} ran, so its result does not count")
     counts = collections.Counter(result.outcome for result in session.results[first:])
-    attempts.store(name, dataclasses.replace(attempt, outcome=outcome(session.results[first:]), seconds=round(time.monotonic() - started, 1),
-                                             detail=", ".join(f"{counts[kind]} {kind}" for kind in ("passed", "failed", "skipped") if counts[kind])))
-
-
-def record() -> str:
-    """Only a finished run of an unmodified commit replaces a recorded result."""
-    before, results = attempts.recorded(), {}
-    for name in PARTS:
-        finished = (attempt for attempt in attempts.stored(name) if attempt.outcome != "unfinished" and not attempt.modified)
-        if attempt := attempts.latest([*finished, before.get(name)]):
-            results[name] = attempt
-    attempts.write_record(results)
-    updated = sum(attempt != before.get(name) for name, attempt in results.items())
-    return f"{attempts.RECORD} has the results of {len(results)} of {len(PARTS)} parts; {updated} updated"
+    detail = ", ".join([*(f"{counts[kind]} {kind}" for kind in ("passed", "failed", "skipped") if counts[kind]), *seed])
+    attempts.store(name, dataclasses.replace(attempt, outcome=outcome(session.results[first:]), seconds=round(time.monotonic() - started, 1), detail=detail))
 
 
 def status() -> str:
     """An attempt with the current sources is shown in preference to a later one with other sources."""
     current = {manual: attempts.source_hash(manual=manual) for manual in (False, True)}
-    recorded = attempts.recorded()
     line = "{:21}{:12}{:9}{:10}{:18}{:>5}  {}".format
     lines, passed, passed_current = [line("PART", "RESULT", "SOURCES", "COMMIT", "STARTED (UTC)", "TIME", "TESTS")], [], []
     for name, suite in PARTS.items():
-        candidates = [*attempts.stored(name), recorded.get(name)]
+        candidates = attempts.stored(name)
         attempt = attempts.latest(candidates, current[suite.runs_manual]) or attempts.latest(candidates)
         if attempt is None:
             lines.append(line(name, "not run", *[""] * 5))

@@ -12,19 +12,34 @@ from .frameworks import Framework
 from .results import Result, error_excerpt, may_be_repeated, skip_is_allowed
 from .stalls import StallMonitor
 
+Report = tuple[list[Result], list[tuple[float, str]], list[str]]  # results, steps and notes
+
 
 def clock(seconds: float) -> str:
     return f"{int(seconds) // 60}:{int(seconds) % 60:02}"
 
 
 class Session:
-    def __init__(self, ci: bool) -> None:
+    def __init__(self, ci: bool, started: float | None = None) -> None:
         self.ci = ci
         self.results: list[Result] = []
         self._steps: list[tuple[float, str]] = []
         self._notes: list[str] = []
         self._stalls = StallMonitor()
-        self._started = time.monotonic()
+        self._started = started or time.monotonic()
+
+    def branch(self) -> Session:
+        """An empty session with the same clock, for a child process."""
+        return Session(self.ci, self._started)
+
+    def report(self) -> Report:
+        return self.results, self._steps, self._notes
+
+    def merge(self, report: Report) -> None:
+        results, steps, notes = report
+        self.results += results
+        self._steps += steps
+        self._notes += notes
 
     def command(self, title: str, *command: str) -> bool:
         """A step that counts as one test, such as a build."""

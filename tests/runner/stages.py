@@ -17,6 +17,8 @@ import subprocess
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Callable, Iterator
 
+from blackbox.harness import searches
+
 from . import children, docker, machine
 from .frameworks import CTest, Pytest
 from .session import Session
@@ -50,6 +52,10 @@ def build_programs(session: Session, suites: list[Suite]) -> bool:
     return not programs or session.command(f"release build of {' and '.join(programs)}", "tools/build", "release", *programs)
 
 
+def prepare(session: Session, suites: list[Suite]) -> bool:
+    return build_programs(session, suites) and all([execute(session, command) for suite in suites for command in suite.preparations])
+
+
 def version_wrapper(suites: list[Suite]) -> list[str]:
     """The command that selects the PostgreSQL version of a part, and a pgBackRest that supports it."""
     def directory_of(name: str) -> str:
@@ -74,7 +80,7 @@ def black_box(session: Session, suites: list[Suite], short_lease: bool) -> bool:
     selection = ["-m", "short_lease" if short_lease else "not short_lease", *(f"--also={test}" for test in samples), *SCHEDULES.selection(schedules)]
     selection += [file for file in dict.fromkeys(test.partition("::")[0] for test in samples) if file not in selection]
     with machine.data_directory(in_memory=not on_disk) as directory:
-        tests = Pytest(selection, ["-n", str(workers)], version_wrapper(suites), environment={"PGDBA_TEST_DIR": directory})
+        tests = Pytest(selection, ["-n", str(workers)], version_wrapper(suites), environment={"PGDBA_TEST_DIR": directory, "PGDBA_SEED": str(searches.SEED)})
         if tests.selects_nothing():
             return False
         session.tests(f"black-box tests{' with a short lease' if short_lease else ''} ({', '.join(schedules)})", tests)
@@ -91,9 +97,7 @@ def execute(session: Session, command: Command) -> bool:
 
 
 def run(session: Session, suites: list[Suite]) -> None:
-    """Stages 2 to 5. The programs are built."""
-    if not all([execute(session, command) for suite in suites for command in suite.preparations]):
-        return
+    """Stages 2 to 5. The suites are prepared."""
     with idle_queue() as when_idle:
         for command in (command for suite in suites for command in suite.simulations):
             when_idle(execute, session, command)

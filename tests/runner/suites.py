@@ -3,7 +3,10 @@ from __future__ import annotations
 
 import dataclasses
 import re
+import sys
 from typing import Callable, Sequence
+
+from blackbox.harness import searches
 
 from . import machine
 from .docker import ComposeTests
@@ -30,7 +33,7 @@ class UnitTests:
 class Suite:
     packages: str                                       # the argument for tools/setup
     obstacle: Callable[[], str | None] = lambda: None   # why this machine cannot run it
-    preparations: Sequence[Command] = ()                # nothing else runs unless these succeed
+    preparations: Sequence[Command] = ()                # builds and downloads; nothing else runs unless these succeed
     schedule: str = ""                                  # the black-box tests of this file in tests/schedules/
     on_disk: bool = False                               # they use a real disk, and run two files at a time, because some measure or fill it
     compose: ComposeTests | None = None
@@ -41,6 +44,8 @@ class Suite:
     postgres: int = 0                                   # the black-box tests use this version instead of the installed one
     samples: Sequence[str] = ()                         # further black-box tests, which belong to other schedules
     runs_manual: bool = False                           # its result also depends on the commands in docs/
+    random: bool = False                                # it uses the seed of blackbox/harness/searches.py
+    shares_machine: bool = False                        # it mostly waits, so another such part runs at the same time (pairs.py)
 
     def programs(self) -> list[str]:
         """What it needs of the release build."""
@@ -49,6 +54,11 @@ class Suite:
 
 def simulation(title: str, options: str, preset: str = "release") -> Command:
     return Command(title, f"build/{preset}/bin/pgdba-sim", "--jobs", str(machine.JOBS), *options.split())
+
+
+def search(count: int, subject: str, options: str = "") -> Command:
+    seeds = searches.scaled(count)
+    return simulation(f"{seeds:,} simulator seeds {subject}", f"{options} --first {searches.SEED} --seeds {seeds}")
 
 
 def toolchain_check(title: str, name: str) -> Command:
@@ -87,21 +97,29 @@ LONG_OBSTACLES = {
     **dict.fromkeys(("long-conda", "long-dist", "long-life", "long-upgrade"), lacks_root_or_micromamba),
 }
 LONG_WITH_MANUAL = ("long-backup", "long-dist", "long-docker", "long-matrix", "long-monitoring", "long-package", "long-servers", "long-upgrade")
+LONG_RANDOM = ("long-differential", "long-healing", "long-life-3", "long-life-4", "long-oracle", "long-recovery-1", "long-stress")
+# These compile or install, or need spare processor time: under overload, etcd's majority must still renew the leader lock.
+LONG_ALONE = ("long-conda", "long-dist", "long-package-1", "long-package-2", "long-released", "long-stress")
 # Built first, so that the compiler neither uses a test's time nor delays the tests beside it.
-LONG_RELEASE_BUILDS = {"long-servers": ["769dd78"], "long-released": ["769dd78", "54a0882"], "long-dist-2": ["54a0882"]}
+LONG_RELEASE_BUILDS = {"long-released": ["7046e0a", "769dd78", "54a0882", "639e9f3"], "long-dist-2": ["639e9f3"]}
 LONG_COMPILATIONS = ["src", "sim fuzz tests"]
 LONG_SIMULATIONS = [
-    [simulation("14,000 more simulator seeds", "--first 1001 --seeds 14000")],
-    [simulation("5,000 simulator seeds with a remote site", "--focus standby --seeds 5000"),
-     simulation("2,000 simulator seeds with a remote site and poolers", "--focus standby --poolers --seeds 2000")],
-    [simulation("5,000 simulator seeds with failsafe mode", "--focus failsafe --seeds 5000"),
-     simulation("2,000 simulator seeds with Patroni members", "--focus patroni --seeds 2000"),
-     simulation("100,000 simulator seeds of major upgrades", "--upgrade --seeds 100000")],
-    [simulation("5,000 simulator seeds with transaction recovery", "--focus recovery --first 1 --seeds 5000")],
-    [simulation("5,000 more simulator seeds with transaction recovery", "--focus recovery --first 5001 --seeds 5000"),
-     simulation("2,000 simulator seeds with two members", "--focus pair --seeds 2000")],
+    [search(5000, "without a focus"), search(700, "with two members", "--focus pair"), search(30000, "of major upgrades", "--upgrade"),
+     search(200, "with older copies", "--focus h6"), search(200, "with an older majority", "--focus r8")],
+    [search(1500, "with a remote site", "--focus standby"), search(700, "with a remote site and poolers", "--focus standby --poolers"),
+     search(1500, "with failsafe mode", "--focus failsafe"), search(700, "with Patroni members", "--focus patroni"),
+     search(3000, "with transaction recovery", "--focus recovery")],
 ]
+# The prefixes of the names in bench/limits/, and what their tests need besides the program.
+LONG_LIMITS: list[tuple[str, list[Command]]] = [
+    ("unit. pooler.", [Command("release build of the unit tests", "tools/build", "release", "--tests")]),
+    ("node. up. compose.", []),
+    ("access. backup. doctor. slots. ui.", []),
+    ("migration_ mixed_", [Command("Debian 13 tree", "tools/debian-tree", "13")]),
+]
+PROGRAM_BUILD = Command("release build of pgdba", "tools/build", "release", "pgdba")
 POSTGRES_VERSIONS = range(13, 20)
+DEFAULT_POSTGRES = 17  # of the Docker image; all other parts use the installed version
 NEWEST_FOR_INSTALLED_PGBACKREST = 15  # of Debian 12
 OLDEST_VERSION_SAMPLES = ["blackbox/replication/standby_archive_test.py::test_a_new_standby_leader_reads_the_archive"]
 NEWEST_VERSION_SAMPLES = [
@@ -130,10 +148,20 @@ def long_schedule(name: str) -> Suite:
         return Suite("all", machine.lacks_docker, compose=tests, runs_manual=True)
     commits = LONG_RELEASE_BUILDS.get(name) or LONG_RELEASE_BUILDS.get(family(name), [])
     builds = [Command(f"the program of {commit}", "tools/build-release", commit) for commit in commits]
-    return Suite("all", LONG_OBSTACLES.get(family(name), lambda: None), builds, schedule=name, on_disk=True, runs_manual=family(name) in LONG_WITH_MANUAL)
+    if family(name) == "long-dist":
+        builds.append(Command("the portable packages", "tools/dist"))
+    names = {name, family(name)}
+    return Suite("all", LONG_OBSTACLES.get(family(name), lambda: None), builds, schedule=name, on_disk=True, runs_manual=family(name) in LONG_WITH_MANUAL,
+                 random=not names.isdisjoint(LONG_RANDOM), shares_machine=names.isdisjoint(LONG_ALONE))
 
 
-LONG = {
+def long_limits(prefixes: str, preparations: list[Command]) -> Suite:
+    return Suite("all", machine.lacks_root, [PROGRAM_BUILD, *preparations],
+                 commands=[Command(f"time limits: {prefixes}", sys.executable, "bench/time_limits.py", *prefixes.split())])
+
+
+# The weekly workflow runs all of these.
+WEEKLY = {
     "long-lint-1": Suite("lint", analyses=[Command("lint of all new files", "tools/lint", "--all")]),
     **{f"long-lint-{number}": Suite("lint", analyses=[Command(f"{directories}, each file compiled alone", "tools/compile-alone", *directories.split())])
        for number, directories in enumerate(LONG_COMPILATIONS, 2)},
@@ -141,15 +169,23 @@ LONG = {
     **{f"long-versions-{major}": long_version(major) for major in POSTGRES_VERSIONS},
     "long-image": Suite("all", machine.lacks_docker, runs_manual=True,
                         compose=ComposeTests("the Compose guide with an image compiled from source", ["compose/guide_test.py"], binary="compiled")),
-    **{f"long-sim-{number}": Suite("test", simulations=steps) for number, steps in enumerate(LONG_SIMULATIONS, 1)},
+    **{f"long-sim-{number}": Suite("test", simulations=steps, random=True) for number, steps in enumerate(LONG_SIMULATIONS, 1)},
     # The release build checks liveness too, over many more seeds.
     "long-sanitize": Suite("test", unit_tests=[UnitTests("unit tests, simulator stories and mutations under ASan and UBSan", "asan-sim")],
                            commands=[simulation("100 simulator seeds under ASan and UBSan", "--seeds 100 --safety-only", "asan-sim")]),
+    "long-soak": Suite("test", preparations=[PROGRAM_BUILD], random=True, shares_machine=True, commands=[Command(
+        "random traffic through the pooler", sys.executable, "tests/soak.py", f"--minutes={searches.scaled(10)}", f"--seed={searches.SEED}")]),
+    **{f"long-limits-{number}": long_limits(*entry) for number, entry in enumerate(LONG_LIMITS, 1)},
 }
 
-# The suites whose results are stored (parts.py). Each runs alone.
+# They analyze the sources, or repeat other parts' tests with another toolchain or PostgreSQL version.
+NOT_IN_LONG = {"long-lint-1", "long-lint-2", "long-lint-3", "long-conda", "long-dist-3", "long-sanitize",
+               *(f"long-versions-{major}" for major in POSTGRES_VERSIONS[1:-1] if major != DEFAULT_POSTGRES)}
+LONG = {name: suite for name, suite in WEEKLY.items() if name not in NOT_IN_LONG}
+
+# The suites whose results are stored (parts.py).
 PARTS = {
-    **LONG,
+    **WEEKLY,
     "clang": Suite("all", unit_tests=[UnitTests("unit tests, clang", "clang", ["-LE", "slow"])]),
     # The simulator and the state machines have only one thread.
     "tsan": Suite("all", unit_tests=[UnitTests("unit tests under ThreadSanitizer", "tsan", ["-LE", "^(slow|sim|ha|pool)$"])],
@@ -173,6 +209,6 @@ SUITES = {
 GROUPS = {
     "full": list(REGULAR),
     "long": list(LONG),
-    **{group: [name for name in LONG if family(name) == group] for group in map(family, LONG) if group not in LONG},
+    **{group: [name for name in WEEKLY if family(name) == group] for group in map(family, WEEKLY) if group not in WEEKLY},
     "check-all": list(PARTS),
 }

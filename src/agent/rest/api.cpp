@@ -3,9 +3,11 @@
 #include <fmt/format.h>
 
 #include "agent/rest/access.h"
+#include "agent/rest/config_summary.h"
 #include "agent/rest/recovery.h"
 #include "base/json_writer.h"
 #include "net/log.h"
+#include "wire/access_settings.h"
 #include "wire/cluster_json.h"
 #include "wire/config_json.h"
 
@@ -67,10 +69,15 @@ Task<net::Response> Api::answer(const net::Request& request, const net::PeerAddr
     co_await node_.look_again(node_.now() + kReading);
   }
   if (route == Route::health) co_await await_unblocking(call);
+  if (request.method == "GET" && call.target.path == wire::kConfigSummary && config_needs_login())
+    co_return json_response(config_summary(node_.cluster()->config_json));
+  if (route == Route::get_config && config_needs_login()) {
+    if (auto refusal = refuse(request, peer, node_.settings().restapi, node_.cluster())) co_return std::move(*refusal);
+  }
   if (!wire::is_unsafe(route)) co_return read(call, route);
 
-  if (auto refusal = refuse(request, peer, node_.settings().restapi, node_.cluster())) co_return std::move(*refusal);
-  const std::string& user = node_.settings().restapi.username;
+  if (auto refusal = refuse_change(request, peer, route)) co_return std::move(*refusal);
+  const std::string user = net::find_header(request.headers, "Authorization") ? node_.settings().restapi.username : "";
   call.caller = (user.empty() ? std::string("an operator") : user) + " from " + peer.ip;
   std::string json_body;
   RestAnswer answer = co_await change(call, route, json_body);
@@ -80,8 +87,19 @@ Task<net::Response> Api::answer(const net::Request& request, const net::PeerAddr
 }
 
 std::optional<net::Response> Api::refuse_early(const net::Request& head, const net::PeerAddress& peer) const {
-  if (!wire::is_unsafe(wire::route(head.method, wire::parse_target(head.target).path))) return std::nullopt;
-  return refuse(head, peer, node_.settings().restapi, node_.cluster());
+  const Route route = wire::route(head.method, wire::parse_target(head.target).path);
+  return wire::is_unsafe(route) ? refuse_change(head, peer, route) : std::nullopt;
+}
+
+std::optional<net::Response> Api::refuse_change(const net::Request& request, const net::PeerAddress& peer, Route route) const {
+  conf::RestapiSettings settings = node_.settings().restapi;
+  if (route == Route::switchover && access_.open_switchover && !net::find_header(request.headers, "Authorization")) settings.username.clear();
+  return refuse(request, peer, settings, node_.cluster());
+}
+
+bool Api::config_needs_login() const {
+  return access_.generated && node_.cluster() != nullptr &&
+         (access_.container || wire::parse_access_settings(node_.cluster()->config_json).config_login);
 }
 
 net::Response Api::read(const Call& call, Route route) const {

@@ -16,9 +16,16 @@
 
 namespace pgdba::agent::rest {
 
+// How the access differs from Patroni's.
+struct ApiAccess {
+  bool generated = false;        // pgdba wrote this member's patroni.yml, so pgdba_access applies
+  bool container = false;        // GET /config needs the password regardless of pgdba_access
+  bool open_switchover = false;  // POST /switchover needs none
+};
+
 class Api {
  public:
-  Api(net::Loop& loop, Node& node) : loop_(loop), node_(node) {}
+  Api(net::Loop& loop, Node& node, ApiAccess access = {}) : loop_(loop), node_(node), access_(access) {}
   Api(const Api&) = delete;
   Api& operator=(const Api&) = delete;
 
@@ -36,6 +43,8 @@ class Api {
     std::string caller{};  // "admin at 10.0.0.7"
   };
 
+  [[nodiscard]] bool config_needs_login() const;
+  [[nodiscard]] std::optional<net::Response> refuse_change(const net::Request& request, const net::PeerAddress& peer, wire::Route route) const;
   net::Response read(const Call& call, wire::Route route) const;
   net::Response health(const Call& call) const;
   [[nodiscard]] int health_code(const Call& call, const wire::NodeStatus& status, bool gate_open) const;
@@ -57,6 +66,7 @@ class Api {
 
   net::Loop& loop_;
   Node& node_;
+  ApiAccess access_;
   std::optional<WallTime> awaited_postmaster_;  // by its start time
   BootTime unblocking_deadline_{};
 };

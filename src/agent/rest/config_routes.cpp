@@ -12,6 +12,7 @@
 #include "wire/config_json.h"
 #include "wire/keys.h"
 #include "wire/site_json.h"
+#include "wire/strict_default.h"
 
 namespace pgdba::agent::rest {
 
@@ -58,7 +59,7 @@ Task<RestAnswer> Api::patch_config(const Call& call, std::string& json_body) {
   if (cluster == nullptr || cluster->config_json.empty() || !cluster->config) {
     co_return page(503, "there is no configuration in etcd to change");
   }
-  auto patched = wire::patch_config(cluster->config_json, *patch);
+  auto patched = wire::patch_config(cluster->config_json, wire::claim_strict_mode(cluster->config_json, *patch));
   if (!patched) co_return page(503, patched.error().text);
   if (auto problems = new_problems(cluster->config_json, patched->json, node_.settings().watchdog); !problems.empty()) {
     co_return page(400, join(problems, "; "));

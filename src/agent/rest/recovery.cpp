@@ -36,7 +36,7 @@ std::string separate_timeline(const model::ClusterView& cluster, const model::Me
   return before_fork ? "" : member.lost_timeline;
 }
 
-// D6. While etcd has a cluster there are no reports, and a lost timeline cannot be ranked against any other.
+// D6. While etcd has a cluster no reports are used, and a lost timeline cannot be ranked against any other.
 std::set<std::string> conflicts_of(const model::ClusterView& cluster, const std::string& name) {
   if (const auto report = cluster.data.find(name); report != cluster.data.end())
     return ha::conflicting_members(report->second.value, cluster.data);
@@ -104,8 +104,11 @@ std::set<std::string> members_before_reset(const Node& node) {
   return record ? record->members : std::set<std::string>();
 }
 
-std::string recovery_json(const model::ClusterView& cluster, const model::DynamicConfig& config,
+std::string recovery_json(const model::ClusterView& keys, const model::DynamicConfig& config,
                           std::set<std::string> recorded) {
+  model::ClusterView cluster = keys;
+  const bool cluster_known = cluster.initialize && !cluster.initialize->value.empty();
+  if (cluster_known) cluster.data.clear();  // under an outdated etcd, only some members may report (D7)
   JsonWriter w;
   w.begin_object();
   if (cluster.leader) {
@@ -113,7 +116,7 @@ std::string recovery_json(const model::ClusterView& cluster, const model::Dynami
   } else {
     w.null("leader");
   }
-  w.boolean("cluster_known", cluster.initialize && !cluster.initialize->value.empty());
+  w.boolean("cluster_known", cluster_known);
   w.boolean("standby_cluster", config.standby_cluster.has_value());
   // The primary may then outlive its leader key. An etcd that has lost its data no longer shows the timeout.
   if (config.failure_timeout > Duration{} || model::failure_timeout_in_force(cluster) > Duration{})

@@ -78,7 +78,7 @@ Task<wire::JsonValue> own_count(Shared state) {
   co_return co_await state->transactions.read();
 }
 
-// Patroni and older agents answer something else, which has no count.
+// Patroni answers something else, which has no count.
 Task<void> ask_count(Shared state, const wire::AskedMember& member, wire::JsonValue& into) {
   if (member.name == state->node.settings().name) {
     into = co_await own_count(state);

@@ -3,6 +3,7 @@
 #include "wire/cluster_json.h"
 #include "wire/config_json.h"
 #include "wire/keys.h"
+#include "wire/strict_default.h"
 #include "wire/upgrade_json.h"
 
 namespace pgdba::agent {
@@ -64,7 +65,7 @@ Result<dcs::Txn> upgrade_transaction(ha::UpgradeWrite write, const model::Cluste
     write.term->timeline = timelines.rbegin()->first;
     replace_timelines(cluster, timelines, txn.then_ops);
     put(keys::initialize, write.system);
-    put(keys::config, config->json);
+    put(keys::config, wire::suspend_strict_default(config->json));  // a member is kept back, or all must be cloned
     put(keys::sync, write.sync ? wire::format_sync(*write.sync) : "");
     for (const auto key : {keys::status, keys::history, keys::failover, keys::optime_leader, keys::released,
                            keys::starts, keys::switchover})

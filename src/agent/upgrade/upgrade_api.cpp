@@ -69,10 +69,6 @@ Result<void> UpgradeApi::check_cluster() const {
     return fail(Errc::denied, "a password rotation is unfinished: pgdba cluster rotate-passwords");
   if (cluster.failover && cluster.failover->value.present())
     return fail(Errc::denied, "a switchover is scheduled or in progress");
-  for (const auto& [name, pooler] : cluster.poolers) {
-    if (!pooler.value.supports_upgrade)
-      return fail(Errc::denied, fmt::format("pooler {} runs an older pgdba; restart it first", name));
-  }
   return {};
 }
 

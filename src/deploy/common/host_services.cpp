@@ -4,10 +4,8 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <csignal>
 
 #include "base/text.h"
-#include "deploy/supervisor/supervisor.h"
 #include "deploy/wait.h"
 #include "os/clock.h"
 #include "os/control_socket.h"
@@ -46,45 +44,12 @@ bool runs_old_executable(const os::ProcessId& process) {
   return os::runs_other_file(process.pid, reachable_executable(process));
 }
 
-bool lacks_control_socket(const os::ProcessId& process) {
-  const auto socket = os::connect_to_control(process);
-  return !socket && socket.error().code == Errc::not_found;
-}
-
 Result<void> wait_for_new_executable(const HostService& service) {
   for (const Wait wait(os::boot_now() + 20s, 50ms); !wait.expired(); wait.sleep()) {
     const auto found = service_processes(service);
     if (!found.empty() && !runs_old_executable(found.front()) && os::connect_to_control(found.front())) return {};
   }
   return fail(Errc::invalid, "it did not start with the installed executable");
-}
-
-// The supervised processes keep running, and the new supervisor adopts them.
-Result<void> replace_supervisor(const HostService& service, const os::Identity& owner, const std::string& path) {
-  const Supervised supervised(service.argv[2]);
-  if (const auto process = supervised.running(Supervised::supervisor)) {
-    if (!os::runs_other_file(process->pid, path)) return {};
-    os::send_signal(*process, SIGTERM);
-    if (!os::wait_gone({*process}, 10s)) return fail(Errc::invalid, "the supervisor did not exit");
-  }
-  return start_supervisor(supervised, service.argv[3], owner, path == "/proc/self/exe" ? "" : path)
-      .map([](const os::ProcessId&) {});
-}
-
-// A version without a control socket has to exit. A supervisor restarts it from the supervisor's own executable.
-Result<void> restart_by_signal(const HostServices& host, const HostService& service, const os::ProcessId& process) {
-  const std::string &program = service.argv[1], path = reachable_executable(process);
-  if (program == "pooler") return fail(Errc::invalid, "it has no online restart: " + host.restart_pooler);
-  std::optional<os::Invocation> validation;
-  if (program == "agent") validation = os::Invocation{{"pgdba", "agent", service.argv[2], "--validate-config"}, {}};
-  auto done =
-      os::open_executable(path).and_then([&](const os::Fd& file) { return os::check_executable(file, validation); });
-  for (const HostService& other : host.services) {
-    if (done && other.argv[1] == "supervisor") done = replace_supervisor(other, host.owner, path);
-  }
-  // SIGUSR2 leaves PostgreSQL running, also if the agent has no handler for it.
-  if (done && program != "supervisor") os::send_signal(process, program == "agent" ? SIGUSR2 : SIGTERM);
-  return done;
 }
 
 Result<void> restart_by_request(const os::ProcessId& process) {
@@ -108,7 +73,6 @@ std::vector<wire::ProgramState> HostServices::inspect(bool all_outdated) const {
     wire::ProgramState state{service.host, service.argv[1], all_outdated || runs_old_executable(found.front())};
     if (state.program == "pooler") {
       for (size_t i = 1; i < found.size(); ++i) state.draining.push_back(found[i].pid);
-      if (state.outdated && lacks_control_socket(found.front())) state.manual_restart = restart_pooler;
     }
     out.push_back(std::move(state));
   }
@@ -122,8 +86,7 @@ Result<void> HostServices::restart(const std::string& host, const std::string& p
     if (found.empty()) break;
     const os::ProcessId& process = found.front();
     if (!runs_old_executable(process)) return {};
-    auto done =
-        lacks_control_socket(process) ? restart_by_signal(*this, service, process) : restart_by_request(process);
+    auto done = restart_by_request(process);
     if (!done || process.pid == ::getpid()) return done;
     return wait_for_new_executable(service);
   }

@@ -3,8 +3,9 @@
 // The caller acts as the cluster's user, and processes of other users are ignored.
 #pragma once
 
-#include "deploy/supervisor/supervised.h"
-#include "os/identity.h"
+#include <string>
+#include <vector>
+
 #include "wire/program_state.h"
 
 namespace pgdba::deploy {
@@ -15,8 +16,6 @@ struct HostServices {
     std::vector<std::string> argv;  // "self", the program's name, its arguments
   };
   std::vector<Service> services;
-  os::Identity owner;
-  std::string restart_pooler;  // the command for a pooler that has no online restart
 
   void add_supervisor(const std::string& host, const std::string& directory, const std::string& log);
   [[nodiscard]] std::vector<wire::ProgramState> inspect(bool all_outdated = false) const;

@@ -10,6 +10,7 @@
 #include "deploy/common/pooler_login.h"
 #include "deploy/wait.h"
 #include "wire/config_json.h"
+#include "wire/strict_default.h"
 
 namespace pgdba::deploy {
 
@@ -163,17 +164,14 @@ Outcome<void> Waiting::replicas() {
 }
 
 Outcome<void> Waiting::synchronous() {
-  std::optional<model::SyncMode> mode;
   return until("the replicas to become synchronous", [&] {
     look_now();
     const Sight& sight = full_.sight;
     if (sight.standby_cluster()) return true;
-    if (!mode) {
-      auto answer = rest_.call({.url = client::best_endpoint(sight) + "/config"}, 1s);
-      auto config = answer && answer->status == 200 ? wire::parse_dynamic_config(answer->body) : fail(Errc::unavailable, "");
-      if (!config) return false;
-      mode = config->config.synchronous_mode;
-    }
+    auto answer = rest_.call({.url = client::best_endpoint(sight) + "/config", .login = true}, 1s);
+    auto config = answer && answer->status == 200 ? wire::parse_dynamic_config(answer->body) : fail(Errc::unavailable, "");
+    if (!config) return false;
+    const model::SyncMode mode = config->config.synchronous_mode;
     auto in_set = std::ranges::count_if(sight.members, [](const MemberSight& member) {
       return member.sync_state == "quorum" || member.sync_state == "sync";
     });
@@ -181,7 +179,11 @@ Outcome<void> Waiting::synchronous() {
       return member.kept_back() || (sight.leader != member.name && member.status && !sight.may_be_synchronous(member));
     };
     auto others = static_cast<std::ptrdiff_t>(sight.members.size()) - 1 - std::ranges::count_if(sight.members, is_exempt);
-    return others <= 0 || *mode == model::SyncMode::off || (*mode == model::SyncMode::quorum ? in_set == others : in_set > 0);
+    if (others <= 0 || mode == model::SyncMode::off) return true;
+    const MemberSight* leader = sight.leader_sight();
+    const bool becomes_strict = others >= 2 && leader != nullptr && leader->status && leader->status->pgdba && !sight.pause;
+    if (becomes_strict && wire::parse_strict_default(answer->body).pending) return false;
+    return mode == model::SyncMode::quorum ? in_set == others : in_set > 0;
   });
 }
 

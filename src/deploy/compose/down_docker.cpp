@@ -1,11 +1,12 @@
 // `pgdba down [--purge]` of containers: stopped in the order of processes (pooler, replicas, leader, etcd), so that nobody
 // takes over from a leader that is leaving, then removed by `docker compose down`. Data is in volumes and stays; with --purge
-// it goes, too, and everything is looked for afterwards. .env stays: it is its owner's.
+// it goes, too, except for backups, and everything is looked for afterwards. .env stays: it is its owner's.
 #include <fmt/format.h>
 
 #include <algorithm>
 
 #include "base/text.h"
+#include "deploy/compose/backup_volume.h"
 #include "deploy/compose/compose_deployment.h"
 #include "deploy/compose/containers.h"
 #include "os/files.h"
@@ -48,8 +49,20 @@ Outcome<void> stop_in_order(Context& context, const ComposeDeployment& deploymen
   return {};
 }
 
+// After the containers are removed. Returns the backup volume if it is kept.
+Outcome<std::string> remove_volumes(const ClusterFile& cluster, std::string kept) {
+  auto volumes = names_of("volume", cluster.compose->project);
+  if (!volumes) return tl::unexpected(docker_failure(volumes.error()));
+  if (!kept.empty() && is_empty_volume(cluster, kept)) kept.clear();
+  std::erase(*volumes, kept);
+  if (volumes->empty()) return kept;
+  volumes->insert(volumes->begin(), {"volume", "rm"});
+  (void)ask_docker({.arguments = *volumes, .patience = 10min});  // look_for_rest() reports those that remain
+  return kept;
+}
+
 // What is left of the project in the engine, as sentences.
-Outcome<std::vector<std::string>> look_for_rest(const ClusterFile& cluster, bool purged) {
+Outcome<std::vector<std::string>> look_for_rest(const ClusterFile& cluster, bool purged, const std::string& kept) {
   std::vector<std::string> out;
   auto containers = containers_of(cluster.compose->project);
   if (!containers) return tl::unexpected(docker_failure(containers.error()));
@@ -57,6 +70,7 @@ Outcome<std::vector<std::string>> look_for_rest(const ClusterFile& cluster, bool
   for (const char* kind : {"volume", "network"}) {
     auto names = purged ? names_of(kind, cluster.compose->project) : Result<std::vector<std::string>>{};
     if (!names) return tl::unexpected(docker_failure(names.error()));
+    std::erase(*names, kept);
     for (const std::string& name : *names) out.push_back(fmt::format("{} {}", kind, name));
   }
   return out;
@@ -71,13 +85,19 @@ Done ComposeDeployment::down(Context& context, const DownOptions& options) const
   if (auto there = check_docker(); !there) return tl::unexpected(docker_failure(there.error()));
   auto containers = containers_of(cluster.compose->project);
   if (!containers) return tl::unexpected(docker_failure(containers.error()));
+  auto backups = find_backup_volume(project);
+  if (!backups) return tl::unexpected(docker_failure(backups.error()));
+  if (!options.delete_volume.empty() && !backups->empty() && options.delete_volume != *backups)
+    return give_up(Exit::usage, fmt::format("the backup volume of {} is {}, not {}", cluster.name, *backups, options.delete_volume));
+  if (!options.delete_volume.empty()) backups->clear();
+  const std::string except = backups->empty() ? "" : ", except for backups in " + *backups;
   if (progress.dry_run()) {
-    progress.plan(fmt::format("would stop {} and remove its containers{}\n", cluster.name, options.purge ? " and its volumes with all data" : ""));
+    progress.plan(fmt::format("would stop {} and remove its containers{}\n", cluster.name, options.purge ? " and its volumes with all data" + except : ""));
     return Exit::done;
   }
   if (options.purge) {
     auto sure = progress.confirm(
-        fmt::format("This stops cluster {} and deletes all its data in Docker's volumes, including backups stored there. Continue?", cluster.name));
+        fmt::format("This stops cluster {} and deletes all its data in Docker's volumes{}. Continue?", cluster.name, except));
     if (!sure) return tl::unexpected(sure.error());
   }
   auto lock = lock_cluster(context.progress, cluster.root, 120s);
@@ -93,14 +113,20 @@ Done ComposeDeployment::down(Context& context, const DownOptions& options) const
   if (!options.purge) {
     if (auto done = stop_in_order(context, *this, *containers, options.timeout_s); !done) return tl::unexpected(done.error());
   }
-  auto command = options.purge ? with_patience({"down", "--volumes"}, 0) : with_patience({"down"}, options.timeout_s);
-  command.insert(command.begin(), {"--profile", "monitoring"});  // else its containers stay, and the network with them
-  DockerCall call = compose_call(folder, project, command);
-  call.patience = from_seconds(options.timeout_s + 120);
-  if (auto done = run_compose(call); !done) return tl::unexpected(done.error());
-  if (ran) progress.phase(options.purge ? "removed the containers, the network and the volumes" : "removed the containers and the network");
+  // `down --volumes` would delete the backups. `rm --volumes` deletes only anonymous volumes.
+  std::vector<std::vector<std::string>> commands = {with_patience({"down"}, options.purge ? 0 : options.timeout_s)};
+  if (options.purge) commands.insert(commands.begin(), {with_patience({"stop"}, 0), {"rm", "--force", "--volumes"}});
+  for (std::vector<std::string>& command : commands) {
+    command.insert(command.begin(), {"--profile", "monitoring"});  // else its containers stay, and the network with them
+    DockerCall call = compose_call(folder, project, command);
+    call.patience = from_seconds(options.timeout_s + 120);
+    if (auto done = run_compose(call); !done) return tl::unexpected(done.error());
+  }
+  const Outcome<std::string> kept = options.purge ? remove_volumes(cluster, *backups) : std::string();
+  if (!kept) return tl::unexpected(kept.error());
+  if (ran) progress.phase(options.purge ? "removed the containers, the network and the data volumes" : "removed the containers and the network");
 
-  auto left = look_for_rest(cluster, options.purge);
+  auto left = look_for_rest(cluster, options.purge, *kept);
   if (!left) return tl::unexpected(left.error());
   // Containers of another engine than the one that was asked (DOCKER_HOST) hold them still.
   for (uint16_t port : cluster.ports()) {
@@ -118,8 +144,9 @@ Done ComposeDeployment::down(Context& context, const DownOptions& options) const
   if (auto done = os::remove_tree(cluster.root); !done) return tl::unexpected(as_failure(done.error()));
   if (auto done = context.registry.remove(cluster.name); !done) return tl::unexpected(done.error());
   std::string env = env_file_path(folder);
-  progress.say(fmt::format("{} was removed: no containers, networks, volumes or open ports ({} checked) remain{}", cluster.name,
-                           cluster.ports().size(), os::exists(env) ? "; " + env + " was kept" : ""));
+  progress.say(fmt::format("{} was removed: no containers, networks, {}volumes or open ports ({} checked) remain{}", cluster.name,
+                           kept->empty() ? "" : "data ", cluster.ports().size(), os::exists(env) ? "; " + env + " was kept" : ""));
+  if (!kept->empty()) progress.say(fmt::format("The backups are kept in volume {0}. To delete them: docker volume rm {0}", *kept));
   return Exit::done;
 }
 

@@ -13,6 +13,9 @@ namespace {
 using wire::JsonValue;
 
 constexpr const char* kOriginDirectory = "/origin";  // in the new containers
+// As in docker-compose.yml.
+constexpr std::string_view kPeerNetwork = "etcd-peers";
+constexpr std::string_view kPeerPrefix = "240.0.0.";
 
 JsonValue::Object entries_of(const JsonValue& json) {
   return json.as_object() != nullptr ? *json.as_object() : JsonValue::Object();
@@ -65,6 +68,17 @@ struct SecondProject {
     return out;
   }
 
+  // Docker refuses networks that overlap, so each port offset has its own range for etcd's peer addresses.
+  JsonValue with_own_peer_addresses(const JsonValue& json) const {
+    JsonValue out = json.as_list() != nullptr ? JsonValue::list() : json;
+    for (const JsonValue& element : elements_of(json)) out.add(with_own_peer_addresses(element));
+    for (const auto& [key, value] : entries_of(json)) out.set(key, with_own_peer_addresses(value));
+    std::string text = json.as_text() != nullptr ? *json.as_text() : "";
+    const size_t at = text.find(kPeerPrefix);
+    if (at == std::string::npos) return out;
+    return text.replace(at, kPeerPrefix.size(), fmt::format("241.{}.{}.", offset / 256, offset % 256));
+  }
+
   JsonValue file() {
     JsonValue services, networks;
     for (const auto& [service, given] : entries_of(first["services"])) {
@@ -74,9 +88,14 @@ struct SecondProject {
         if (key == "container_name" || key == "build" || value.is_null()) continue;
         copy.set(key, key == "ports" ? ports_of(value) : key == "volumes" ? mounts_of(service, value) : value);
       }
-      services.set(service, std::move(copy));
+      services.set(service, given["networks"][kPeerNetwork].is_null() ? copy : with_own_peer_addresses(copy));
     }
-    for (const auto& network : entries_of(first["networks"])) networks.set(network.first, JsonValue::object());
+    for (const auto& [network, given] : entries_of(first["networks"])) {
+      JsonValue copy = JsonValue::object();
+      for (const auto& [key, value] : entries_of(given))
+        if (network == kPeerNetwork && key != "name") copy.set(key, with_own_peer_addresses(value));
+      networks.set(network, std::move(copy));
+    }
     return JsonValue()
         .set("name", name)
         .set("services", std::move(services))
@@ -95,6 +114,8 @@ Outcome<backup::Restored> ComposeDeployment::restore_as_new(Context& context, Re
     return give_up(Exit::usage, "--data-dir cannot be used with containers, which store their data in volumes");
   if (!start.pg_bin_dir.empty())
     return give_up(Exit::usage, "--pg-bin-dir cannot be used with containers, whose image has the programs");
+  if (request.order.replay_tablespaces)
+    return give_up(Exit::usage, "--replay-tablespaces cannot be used with containers, which have no place for them");
   const std::string directory = context.registry.docker_folder(start.name) + "/compose";
   auto config = ask_docker(compose_call(cluster().compose->folder, "", {"config", "--format", "json"}))
                     .and_then(wire::parse_json_value);
@@ -108,8 +129,6 @@ Outcome<backup::Restored> ComposeDeployment::restore_as_new(Context& context, Re
     return backup::Restored();
   }
   context.progress.say("restoring " + what);
-  context.progress.say(
-      "etcd is configured as in the original project: by default, users of the Docker host can write to it");
   auto written = os::make_private_folder(context.registry.docker_folder(start.name));
   if (written) written = os::make_private_folder(directory);
   if (written) written = os::write_atomic(directory + "/docker-compose.yml", wire::format_yaml_value(project.file()));

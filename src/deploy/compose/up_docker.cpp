@@ -137,7 +137,22 @@ Outcome<void> thaw(const Progress& progress, const DockerPlan& plan) {
   return {};
 }
 
-Done start_project(Context& context, const UpOptions& options, const DockerPlan& plan, const ClusterFile& cluster, const std::string& folder) {
+// Without credentials in .env, the REST API has the password that check-env has generated. If no node can show it, the
+// wait that follows reports why.
+Result<void> store_generated_password(ComposeProject project, const std::vector<Container>& containers, ClusterFile& cluster) {
+  if (!project.rest_user.empty()) return {};
+  for (const Container& container : containers) {
+    if (!container.running() || cluster.find_node(container.service) == nullptr) continue;
+    const auto password = ask_docker({.arguments = {"exec", container.id, "cat", "/var/lib/pgdba-secrets/rest"}});
+    if (!password) continue;
+    project.rest_user = cluster.compose->rest_user = kRestUser;
+    project.rest_password = Secret(std::string(trim(*password)));
+    return write_compose_state(cluster, project);
+  }
+  return {};
+}
+
+Done start_project(Context& context, const UpOptions& options, const DockerPlan& plan, ClusterFile cluster, const std::string& folder) {
   Progress& progress = context.progress;
   const ComposeProject& project = plan.project;
   // What stays: check-env, for one, ends when it has checked.
@@ -160,6 +175,7 @@ Done start_project(Context& context, const UpOptions& options, const DockerPlan&
   if (auto done = start_containers(progress, project, patience); !done) return tl::unexpected(done.error());
   auto after = containers_of(project.name);
   if (!after) return tl::unexpected(docker_failure(after.error()));
+  if (auto stored = store_generated_password(project, *after, cluster); !stored) return tl::unexpected(as_failure(stored.error()));
 
   ComposeDeployment deployment(cluster, os::current_identity());
   Target& target = deployment.target();
@@ -187,7 +203,7 @@ Done start_project(Context& context, const UpOptions& options, const DockerPlan&
 Done up_docker(Context& context, const UpOptions& options) {
   if (options.secure_etcd) {
     return give_up(Exit::usage, "--secure-etcd is not supported for a cluster in containers, because docker-compose.yml configures its etcd",
-                   "pgdba up --name OTHER --secure-etcd   creates a protected cluster without containers");
+                   "the same command without --secure-etcd; etcd then requires a password");
   }
   Progress& progress = context.progress;
   if (auto good = check_docker_options(options); !good) return tl::unexpected(good.error());

@@ -12,6 +12,7 @@
 #include "base/text.h"
 #include "client/write_probe.h"
 #include "deploy/common/secrets.h"
+#include "deploy/compose/backup_volume.h"
 #include "deploy/compose/containers.h"
 #include "deploy/compose/own_compose.h"
 #include "os/files.h"
@@ -79,6 +80,7 @@ Outcome<DockerPlan> plan_up_docker(const std::string& folder) {
   if (!containers) return tl::unexpected(docker_failure(containers.error()));
   auto volumes = names_of("volume", project->name);
   if (!volumes) return tl::unexpected(docker_failure(volumes.error()));
+  std::erase(*volumes, find_backup_volume(project->name).value_or(""));  // `down --purge` keeps it
   plan.has_data = !volumes->empty();
   if (plan.makes_env && plan.has_data) {
     return give_up(Exit::refused,

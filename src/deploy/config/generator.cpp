@@ -6,6 +6,7 @@
 
 #include "base/text.h"
 #include "wire/access_settings.h"
+#include "wire/strict_default.h"
 #include "wire/tuning_record.h"
 
 namespace pgdba::deploy {
@@ -46,7 +47,8 @@ JsonValue bootstrap_section(const BootstrapConfig& config) {
   if (config.replica_lease) dcs.set("failure_timeout", 1.5).set("sole_standby_timeout", 3);
   dcs.set("maximum_lag_on_failover", 1048576);
   dcs.set("synchronous_mode", config.synchronous_mode).set("synchronous_node_count", 1);
-  dcs.set(wire::kAccessKey, yaml_map({{"pg_hba", true}}));
+  dcs.set(wire::kStrictKey, wire::strict_default_section());
+  dcs.set(wire::kAccessKey, yaml_map({{"pg_hba", true}, {"config_login", true}}));
   dcs.set("postgresql", yaml_map({{"use_pg_rewind", true}, {"use_slots", true}, {"parameters", parameters}}));
   if (const JsonValue& computed = config.tuning[wire::kTuningKey]; !computed.is_null())
     dcs.set(wire::kTuningKey, computed);
@@ -136,7 +138,6 @@ unix_socket_dir =
   set("max_prepared_statements", 200);
   if (config.pool_mode != "session") set("transaction_recovery", config.transaction_recovery);
   set("query_wait_timeout", 120);
-  set("ignore_startup_parameters", "extra_float_digits");
   out += "\n; Clients log in with their PostgreSQL passwords, which auth_user looks up in auth_dbname.\n";
   set("auth_type", "scram-sha-256");
   set("auth_file", config.auth_file);

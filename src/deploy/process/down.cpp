@@ -113,6 +113,7 @@ Outcome<void> ProcessDeployment::stop_services(Context& context) const {
 Done ProcessDeployment::down(Context& context, const DownOptions& options) const {
   Progress& progress = context.progress;
   const ClusterFile& cluster = this->cluster();
+  if (!options.delete_volume.empty()) return give_up(Exit::usage, "--delete-volume applies only to containers");
   if (progress.dry_run()) {
     progress.plan(fmt::format("would stop {}{}\n", cluster.name, options.purge ? " and delete " + cluster.root : ""));
     return Exit::done;

@@ -93,14 +93,6 @@ Outcome<void> ProcessDeployment::read_logs(const LogsOptions& options, const Log
   return {};
 }
 
-Outcome<void> ProcessDeployment::check_reinit(const std::string& leader) const {
-  if (!clone_deletes_leaders(cluster(), leader)) return {};
-  return give_up(
-      Exit::refused,
-      "the nodes share a tablespace directory, and the running agents would delete the leader's rows in it",
-      fmt::format("pgdba down --name {0} && pgdba up --name {0}   gives each node its own directory", cluster().name));
-}
-
 Outcome<std::string> ProcessDeployment::resolve_repository(const std::string& directory) const {
   return os::real_path(directory);
 }

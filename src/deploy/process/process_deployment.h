@@ -21,7 +21,6 @@ class ProcessDeployment final : public LocalDeployment {
   Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const override;
   ProgramSurvey survey_services(net::Loop& loop, const Sight& status, Duration timeout) const override;
   Done down(Context& context, const DownOptions& options) const override;
-  Outcome<void> check_reinit(const std::string& leader) const override;
   Outcome<std::string> resolve_repository(const std::string& directory) const override;
   Outcome<void> create_repository(const std::string& directory) const override;
   Outcome<backup::Restored> restore_as_new(Context& context, RestoreRequest request) const override;

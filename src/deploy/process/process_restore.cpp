@@ -19,6 +19,7 @@
 #include "os/durable.h"
 #include "os/packages.h"
 #include "pg/server/programs.h"
+#include "wire/background_workers.h"
 
 namespace pgdba::deploy {
 
@@ -103,7 +104,6 @@ void add_local_data_directories(const Context& context, std::vector<std::string>
 
 Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   UpOptions& wanted = request.cluster;
-  wanted.secure_etcd = true;
   if (auto placed = place_new_cluster(context, wanted); !placed) return tl::unexpected(placed.error());
   const int major = static_cast<int>(parse_int(request.postgres).value_or(-1));
   const bool has_own_programs = !wanted.pg_bin_dir.empty();
@@ -172,6 +172,13 @@ Result<backup::Restored> make_cluster(Context& context, const RestoreRequest& re
     if (done)
       done = backup::keep_origin(pg::Layout::beside(cluster.data_dir(replica.name)),
                                  request.replica_job(restored->history));
+  }
+  for (const auto& node : cluster.nodes) {
+    if (!done || !restored->has_libraries) break;
+    const pg::Layout layout = pg::Layout::beside(cluster.data_dir(node.name));
+    done = os::make_private_folder(layout.state_dir).and_then([&] {
+      return os::write_atomic(layout.in_state(wire::kNoWorkersFile), "");
+    });
   }
   if (done) done = write_cluster_file(cluster);
   if (done) done = os::remove_tree(repository.work);

@@ -26,7 +26,7 @@ bool runs_stale_copy(const Machine& machine) {
 
 ProgramSurvey ProcessDeployment::survey_services(net::Loop&, const Sight&, Duration) const {
   const Machine machine(cluster());
-  HostServices host{{}, identity(), fmt::format("pgdba stop{0} pooler && pgdba start{0} pooler", target().flag())};
+  HostServices host;
   for (const std::string& name : machine.names()) {
     const auto spec = machine.supervised().read_spec(name);
     if (spec && spec->argv.size() > 2 && spec->argv.front() == "self")

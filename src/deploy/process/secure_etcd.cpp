@@ -15,6 +15,8 @@ namespace pgdba::deploy {
 namespace {
 
 constexpr Duration kRenewEtcdCertificateBefore = 24h * 365 * 5;
+// A conversion that was not requested must not delay the start for long.
+constexpr Duration kDefaultConversionCheck = 20s;
 
 class EtcdConversion {
  public:
@@ -110,41 +112,70 @@ Outcome<void> renew_etcd_certificate(Context& context, const UpPlan& plan, const
   return {};
 }
 
-Outcome<void> convert_etcd(Context& context, ClusterFile& cluster, const os::Identity& identity, Duration timeout) {
-  const auto failed = [&](const char* state, const Error& error) {
-    return give_up(error.code == Errc::timeout ? Exit::timed_out : Exit::failed,
-                   fmt::format("the conversion of etcd to TLS {}: {}", state, error.text),
-                   fmt::format("pgdba logs --name {0} etcd   then   pgdba up --name {0} --secure-etcd", cluster.name));
-  };
-  const ProcessDeployment before(cluster, identity);
-  if (!cluster.secure_etcd) {
-    // After a reboot, the supervisor would start the nodes together with etcd.
-    if (!Machine(cluster).anything_runs()) {
-      if (auto done = before.stop_services(context); !done) return done;
-    }
-    if (auto done = EtcdConversion(context.loop, cluster, identity, timeout).check_members(); !done)
-      return failed("requires all members and was not started", done.error());
+tl::unexpected<Failure> conversion_failure(const ClusterFile& cluster, const char* state, const Error& error) {
+  return give_up(error.code == Errc::timeout ? Exit::timed_out : Exit::failed,
+                 fmt::format("the conversion of etcd to TLS {}: {}", state, error.text),
+                 fmt::format("pgdba logs --name {0} etcd   then   pgdba up --name {0} --secure-etcd", cluster.name));
+}
+
+// After a failure, the cluster can still run without TLS.
+Outcome<void> check_conversion(Context& context, ClusterFile& cluster, const os::Identity& identity, Duration timeout) {
+  // After a reboot, the supervisor would start the nodes together with etcd.
+  if (!Machine(cluster).anything_runs()) {
+    if (auto done = ProcessDeployment(cluster, identity).stop_services(context); !done) return done;
   }
+  if (auto done = EtcdConversion(context.loop, cluster, identity, timeout).check_members(); !done)
+    return conversion_failure(cluster, "requires all members and was not started", done.error());
+  if (auto done = create_etcd_certificate(cluster); !done)
+    return conversion_failure(cluster, "was not started", done.error());
+  return {};
+}
+
+Outcome<void> convert_etcd(Context& context, ClusterFile& cluster, const os::Identity& identity, Duration timeout) {
   context.progress.say(fmt::format("converting etcd to TLS; {} is stopped during the conversion", cluster.name));
-  if (auto done = before.stop_services(context); !done) return done;
+  if (auto done = ProcessDeployment(cluster, identity).stop_services(context); !done) return done;
   cluster.secure_etcd = true;
-  auto done = create_etcd_certificate(cluster);
+  auto done = etcd_certificate_validity(cluster) > Duration::zero() ? Result<void>() : create_etcd_certificate(cluster);
   if (done) done = write_cluster_file(cluster);
   if (done) done = write_node_files(cluster);
   if (done) done = EtcdConversion(context.loop, cluster, identity, timeout).convert_peers();
-  if (!done) return failed("is incomplete, and PostgreSQL is stopped", done.error());
+  if (!done) return conversion_failure(cluster, "is incomplete, and PostgreSQL was stopped", done.error());
   context.progress.phase(
       fmt::format("etcd requires a client certificate; for etcdctl: eval \"$(pgdba env --name {})\"", cluster.name));
   return {};
 }
 
+// Prepares a start with the steps that were recorded.
+Result<void> abandon_conversion(ClusterFile& cluster) {
+  auto recorded = read_cluster_file(cluster.root);
+  if (!recorded) return tl::unexpected(recorded.error());
+  cluster = std::move(*recorded);
+  return write_node_files(cluster).and_then([&] { return write_specs(cluster, Machine(cluster).names()); });
+}
+
 }  // namespace
+
+bool converts_etcd(const UpOptions& options, const ClusterFile& cluster) {
+  return !cluster.etcd_is_protected() &&
+         (options.secure_etcd || cluster.secure_etcd || !Machine(cluster).anything_runs());
+}
 
 Outcome<void> prepare_secure_etcd(Context& context, const UpOptions& options, UpPlan& plan,
                                   const os::Identity& identity) {
-  if (plan.cluster.etcd_is_protected()) return renew_etcd_certificate(context, plan, identity);
-  if (!options.secure_etcd && !plan.cluster.secure_etcd) return {};
-  return convert_etcd(context, plan.cluster, identity, from_seconds(options.timeout_s));
+  ClusterFile& cluster = plan.cluster;
+  if (cluster.etcd_is_protected()) return renew_etcd_certificate(context, plan, identity);
+  if (!converts_etcd(options, cluster)) return {};
+  const Duration timeout = from_seconds(options.timeout_s);
+  Outcome<void> done;
+  if (!cluster.secure_etcd)
+    done = check_conversion(context, cluster, identity,
+                            options.secure_etcd ? timeout : std::min(timeout, kDefaultConversionCheck));
+  if (done) done = convert_etcd(context, cluster, identity, timeout);
+  if (done || options.secure_etcd) return done;
+  context.progress.warn(fmt::format("{}. Starting {} with etcd unprotected; to protect it: {}", done.error().text,
+                                    cluster.name, done.error().next));
+  if (auto written = abandon_conversion(cluster); !written) return tl::unexpected(as_failure(written.error()));
+  return {};
 }
 
 }  // namespace pgdba::deploy

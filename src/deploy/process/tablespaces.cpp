@@ -104,14 +104,6 @@ Result<void> order_own_tablespaces(const ClusterFile& cluster, const SharedTable
   return {};
 }
 
-bool clone_deletes_leaders(const ClusterFile& cluster, const std::string& leader) {
-  struct stat info {};
-  const std::string directory =
-      cluster.data_dir(leader) + "/pg_tblspc";  // without write permission under agents of this version
-  return ::stat(directory.c_str(), &info) == 0 && (info.st_mode & S_IWUSR) != 0 &&
-         !find_shared_tablespaces(cluster).directories.empty();
-}
-
 Result<std::vector<std::string>> remove_outside(const ClusterFile& cluster) {
   std::set<std::string> out;
   const std::string root = os::real_path(cluster.root) + "/";

@@ -25,10 +25,6 @@ SharedTablespaces find_shared_tablespaces(const ClusterFile& cluster);
 // For nodes that are down. Their agents then clone as they do after an interrupted clone: once the leader answers.
 Result<void> order_own_tablespaces(const ClusterFile& cluster, const SharedTablespaces& shared);
 
-// Whether the running agents are of an earlier version, whose clone of a replica would empty the leader's tablespace
-// directory.
-bool clone_deletes_leaders(const ClusterFile& cluster, const std::string& leader);
-
 // Prepares the deletion of a stopped cluster's directory: makes pg_tblspc writable, and deletes the nodes' files
 // outside of it. Returns the directories that are kept because other servers may use them.
 Result<std::vector<std::string>> remove_outside(const ClusterFile& cluster);

@@ -213,7 +213,7 @@ Done up_processes(Context& context, const UpOptions& options) {
           "would {} cluster {} in {} as user {}: {} nodes, PostgreSQL {} from {}, ports from {}, REST from {}\n",
           plan->is_new ? "create" : "start", cluster.name, *root, identity->user, cluster.nodes.size(), cluster.pg_major,
           cluster.bin_dir, cluster.nodes.front().pg_port, cluster.nodes.front().rest_port));
-      if ((options.secure_etcd || cluster.secure_etcd) && !cluster.etcd_is_protected())
+      if (converts_etcd(options, cluster))
         progress.plan("would stop the cluster first and convert its etcd to TLS\n");
       return Exit::done;
     }

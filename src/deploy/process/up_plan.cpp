@@ -36,8 +36,8 @@ Outcome<ClusterFile> plan_new(const Context& context, const UpOptions& options, 
   plan.pg_major = programs->major;
   plan.etcd_program = *etcd;
   plan.retry_transactions = true;
-  plan.secure_etcd = options.secure_etcd;
-  for (auto& member : plan.etcd) member.peer_tls = options.secure_etcd;
+  plan.secure_etcd = true;
+  for (auto& member : plan.etcd) member.peer_tls = true;
   plan.profile = parse_profile(options.profile).value_or(Profile::fast);
   plan.socket_root = choose_socket_root(root, plan.nodes, identity.uid);
   plan.created = context.loop.wall_now();

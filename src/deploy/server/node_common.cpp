@@ -229,6 +229,15 @@ Outcome<void> wait_until(const NodeFile& node, BootTime deadline, const std::str
   }
 }
 
+Result<std::string> read_dynamic_config(Context& context, const NodeFile& node) {
+  const Target target = node_target(node);
+  Rest rest(context.loop, target.credentials, target.tls);
+  const auto response = rest.call({.url = https(node.self.address, kRestPort) + "/config", .login = true}, 5s);
+  if (!response) return tl::unexpected(response.error());
+  if (response->status != 200) return fail(Errc::unavailable, client::message_of(*response));
+  return response->body;
+}
+
 Outcome<void> patch_dynamic_config(Context& context, const NodeFile& node, const std::string& address,
                                    const wire::JsonValue& patch, BootTime deadline, const std::string& what) {
   const Target target = node_target(node);

@@ -60,6 +60,8 @@ void warn_about_server(const Context& context, const NodeFile& node);
 Outcome<void> wait_until(const NodeFile& node, BootTime deadline, const std::string& what,
                          const std::function<Result<void>()>& holds);
 // Retries until the agent at `address` has stored the patch; as the cluster's user.
+// From the agent of this data server.
+Result<std::string> read_dynamic_config(Context& context, const NodeFile& node);
 Outcome<void> patch_dynamic_config(Context& context, const NodeFile& node, const std::string& address,
                                    const wire::JsonValue& patch, BootTime deadline, const std::string& what);
 // Adds this server to the server list of a new etcd cluster, as soon as that responds.

@@ -10,9 +10,7 @@ namespace pgdba::deploy {
 class ServerDeployment final : public ExternalDeployment {
  public:
   ServerDeployment(NodeFile node, ExternalDeployment remote)
-      : ExternalDeployment(std::move(remote)), node_(std::move(node)) {
-    target().lists_all_members = true;
-  }
+      : ExternalDeployment(std::move(remote)), node_(std::move(node)) {}
 
   void check_etcd(Context& context, FullSight& full, Duration timeout) const override;
   void check_poolers(Context& context, Sight& status, Duration timeout) const override;

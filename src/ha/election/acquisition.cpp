@@ -167,9 +167,13 @@ void Acquisition::acquire(Step& step, Txn txn, const Claim& claim) {
     model::TimelineRecord record{
         term.term, step.self.name, fmt::format("{}/{}", step.self.run_id, step.next_nonce()), 0, {}};
     record.forced = claim.forced;
+    record.replaces_older_copy = claim.replaces_older_copy;
     // A forced recovery writes the record of the local timeline in the same transaction.
     const bool recorded = claim.forced && disk_.term_of_timeline(step, known_local_wal(step).timeline) != 0;
-    if (const auto end = recorded ? end_of_local_wal(step) : own_position(step)) {
+    auto end = recorded ? end_of_local_wal(step) : own_position(step);
+    if (!end) end = claim.covers_writes;
+    record.lossless = claim.covers_writes.has_value();
+    if (end) {
       record.parent = end->timeline;
       record.begins = end->lsn;
     }

@@ -27,8 +27,10 @@ struct Claim {
   bool continues_term = false;                      // the same primary is still running
   const model::TermRecord* standby_term = nullptr;  // the timeline and positions of a standby term
   bool abandons_archive = false;
-  bool forced = false;  // by the operator (D3)
+  bool forced = false;               // by the operator (D3)
+  bool replaces_older_copy = false;  // R8
   model::Term skipped_terms = 0;
+  std::optional<model::Position> covers_writes{};  // a local position that no acknowledged write is past (R9)
 };
 
 Txn leader_and_sync_unchanged(const Step& step);

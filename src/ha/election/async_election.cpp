@@ -2,9 +2,12 @@
 
 #include <fmt/format.h>
 
+#include <optional>
 #include <string>
+#include <utility>
 
 #include "ha/election/acquisition.h"
+#include "ha/election/cold_start.h"
 #include "ha/election/eligibility.h"
 #include "ha/election/failover_request.h"
 #include "ha/election/former_leader.h"
@@ -14,6 +17,8 @@
 #include "ha/etcd/outdated_etcd.h"
 #include "ha/lock/failsafe_consent.h"
 #include "ha/member/local_server.h"
+#include "ha/step/recorded_positions.h"
+#include "ha/step/timelines.h"
 
 namespace pgdba::ha {
 
@@ -60,6 +65,9 @@ void AsyncElection::compete(Step& step) {
   if (!lock_has_expired(step) || may_run || request_.defers_to_candidate(step)) return;
   const bool requested = requested_candidate(step) == step.self.name;
   if (!requested && (on_outdated_timeline(step) || awaits_forced_leader(step))) return;
+  const bool replaces_older_copy = last_leader_is_behind(step, etcd_);
+  if (replaces_older_copy ? awaits_positions(step, etcd_) : defers_to_last_leader(step, etcd_)) return;
+  if (!requested && !has_recorded_wal(step, replaces_older_copy)) return;
   if (!requested && step.keys().status &&
       lag_bytes(step.keys().status->value.optime, step.answers().flush_lsn) > step.config().maximum_lag_on_failover) {
     return step.say("no leader: this member's replication lag is too high");
@@ -69,8 +77,29 @@ void AsyncElection::compete(Step& step) {
   consume_failover_request(step, txn);
   Claim claim{"lease", "this is the healthiest reachable member", acquisition_.next_timeline(step)};
   if (step.has_voters()) claim.sync = sync_after(step, step.sync().leader);
-  acquisition_.note_predecessor_fate(why_leader_is_gone(step));
+  if (!step.has_voters() && step.sync_wanted() && step.sync_active()) claim.sync = {step.self.name, 0, {}};
+  claim.replaces_older_copy = replaces_older_copy;
+  acquisition_.note_predecessor_fate(replaces_older_copy ? old + " returned with older data"
+                                                         : why_leader_is_gone(step));
   acquisition_.acquire(step, std::move(txn), claim);
+}
+
+// The last leader's data is then a part of this member's, so it has nothing that the takeover could lose.
+bool AsyncElection::replaces_last_leader(Step& step) const {
+  return !step.has_voters() && !etcd_.doubted(step) && last_leader_is_behind(step, etcd_);
+}
+
+bool AsyncElection::has_recorded_wal(Step& step, bool of_all_replicas) const {
+  const model::RecordedPositions* recorded = recorded_positions(step);
+  if (recorded == nullptr) return true;
+  const model::Position own = position_on(step, step.answers().timeline, step.answers().flush_lsn);
+  for (const auto& [name, lsn] : recorded->members) {
+    const bool counts = name == step.self.name || (of_all_replicas && name != last_leader(step));
+    if (!counts || !is_behind_record(step, own, name)) continue;
+    step.say(kOlderData);
+    return false;
+  }
+  return true;
 }
 
 bool AsyncElection::is_ready(Step& step) const {
@@ -130,11 +159,14 @@ bool AsyncElection::is_best_member(Step& step, bool requested) const {
       return false;
     }
     // The wait is limited, because the preferred member may be unable to acquire the lock.
-    const bool preferred =
-        name != last_leader(step) && member.value.tags.failover_priority > step.self.tags.failover_priority;
+    const bool preferred = name != last_leader(step) &&
+                           std::pair(member.value.tags.failover_priority, member.value.replay_lsn) >
+                               std::pair(step.self.tags.failover_priority, std::optional(step.answers().replay_lsn));
     if (preferred && peer->position == step.answers().flush_lsn &&
         step.now < etcd_.last_lease_end(step) + step.budgets.ttl) {
-      step.say("no leader: {} has the same WAL position and a higher failover_priority", name);
+      const bool by_priority = member.value.tags.failover_priority > step.self.tags.failover_priority;
+      step.say("no leader: {} has the same WAL position and {}", name,
+               by_priority ? "a higher failover_priority" : "less WAL to replay");
       return false;
     }
   }

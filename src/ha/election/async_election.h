@@ -33,10 +33,13 @@ class AsyncElection {
 
   // With voters, this runs only if rule L3 is off.
   void compete(Step& step);
+  // In the leader-only state, other members compete only if the last leader has returned with older data (H6).
+  bool replaces_last_leader(Step& step) const;
 
  private:
   bool is_ready(Step& step) const;
   bool lock_has_expired(Step& step) const;
+  bool has_recorded_wal(Step& step, bool of_all_replicas) const;
   bool is_best_member(Step& step, bool requested) const;
 
   const EtcdTracker& etcd_;

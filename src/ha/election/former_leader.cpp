@@ -3,12 +3,17 @@
 #include <algorithm>
 #include <optional>
 #include <set>
+#include <utility>
 
 #include "ha/election/acquisition.h"
+#include "ha/election/cold_start.h"
 #include "ha/election/eligibility.h"
 #include "ha/election/voter.h"
+#include "ha/etcd/disk_record.h"
 #include "ha/lock/leader_lock.h"
 #include "ha/member/local_server.h"
+#include "ha/step/keys.h"
+#include "ha/step/recorded_positions.h"
 #include "ha/step/timelines.h"
 
 namespace pgdba::ha {
@@ -42,9 +47,24 @@ void FormerLeader::resume(Step& step) {
   }
   if (step.rules.h4_not_behind_voters && !wal_is_complete(step)) return;
   Claim claim{"return", "the former leader is resuming with its own data", std::nullopt, current_sync(step)};
-  // A running standby is promoted, which begins a timeline.
-  if (!acquisition_.stopped_on_own_timeline(step)) claim.timeline = acquisition_.next_timeline(step);
-  acquisition_.acquire(step, leader_and_sync_unchanged(step), claim);
+  Txn txn = leader_and_sync_unchanged(step);
+  if (acquisition_.stopped_on_own_timeline(step)) {
+    record_return(step, txn);
+  } else {  // a running standby is promoted, which begins a timeline
+    claim.timeline = acquisition_.next_timeline(step);
+  }
+  acquisition_.acquire(step, std::move(txn), claim);
+}
+
+// R8. A copy of this stopped member would continue from the same position, but under an etcd of the same age it draws
+// another nonce. A known nonce is used again, because an attempt may have ended before it wrote any WAL.
+void FormerLeader::record_return(Step& step, Txn& txn) const {
+  const model::Position& end = *step.pg().wal_end;
+  const model::TimelineRecord* current = timeline_record(step, end.timeline);
+  if (current == nullptr) return;
+  model::TimelineRecord record = disk_.with_known_returns(end.timeline, *current);
+  record.returns.try_emplace(end.lsn, fmt::format("{}/{}", step.self.run_id, step.next_nonce()));
+  txn.puts.emplace_back(timeline_key(end.timeline), std::move(record), 0);
 }
 
 // That member's response to a probe that was sent after the local server stopped, or null.
@@ -77,15 +97,17 @@ bool FormerLeader::wal_is_complete(Step& step) const {
     return false;
   }
   if (pg.novote) {  // until a leader lists this member again
-    server_.start_standby(step,
-                          step.has_voters() ? "local WAL may be incomplete: an election is required" : kDoubtfulWal);
+    const auto own = own_position(step);
+    const char* alone = own && is_behind_record(step, *own, step.self.name) ? kOlderData : kDoubtfulWal;
+    server_.start_standby(step, step.has_voters() ? "local WAL may be incomplete: an election is required" : alone);
     return false;
   }
   const bool clean = pg.control && (pg.control->state == model::ControlState::shut_down ||
                                     pg.control->state == model::ControlState::shut_down_in_recovery);
-  if (step.stopped() && clean) return true;
   const model::Position end = step.stopped() ? position_on(step, pg.wal_end->timeline, pg.wal_end->lsn)
                                              : position_on(step, step.answers().timeline, step.answers().flush_lsn);
+  if (step.rules.h6_no_older_copy && !chosen && !data_is_current(step, end)) return false;
+  if (step.stopped() && clean) return true;
   const model::TimelineRecord* reserved = timeline_record(step, term.timeline);
   const bool has_fork = reserved != nullptr && reserved->parent == end.timeline && end.lsn >= reserved->begins;
   if (chosen && has_fork) return true;
@@ -95,8 +117,20 @@ bool FormerLeader::wal_is_complete(Step& step) const {
       !promoted && end >= mine->second.value.position)
     return true;
   // It still has the WAL with which it acquired the lock, so only WAL of its own timeline would show a loss.
-  const bool awaits_promotion = step.sync_active() && has_fork && term_begins_timeline(step) && !promoted;
+  // An interrupted promotion can leave the history file of that timeline (R6).
+  const bool awaits_promotion = step.sync_active() && has_fork && term_begins_timeline(step);
   return voters_have_no_more(step, awaits_promotion ? model::Position{term.term, term.timeline, Lsn{}} : end, chosen);
+}
+
+bool FormerLeader::data_is_current(Step& step, const model::Position& end) const {
+  if (!own_position(step)) return false;  // a standby is still reading its WAL
+  const std::string newer = member_with_newer_data(step, etcd_, end);
+  if (newer.empty() && !is_behind_record(step, end, step.self.name))
+    return !step.stopped() || !awaits_positions(step, etcd_);
+  step.say(newer.empty() ? kOlderData
+                         : fmt::format("{} has more WAL than this member: an election is required", newer));
+  if (step.local_ready()) step.emit(MarkNovote{}, step.state());
+  return false;
 }
 
 // Only voters confirm, but any member that is ahead prevents the return.

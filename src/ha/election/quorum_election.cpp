@@ -3,15 +3,19 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <tuple>
 
 #include "ha/election/acquisition.h"
+#include "ha/election/cold_start.h"
 #include "ha/election/failover_request.h"
+#include "ha/election/former_leader.h"
 #include "ha/election/leader_watch.h"
 #include "ha/election/voter.h"
 #include "ha/etcd/etcd_tracker.h"
 #include "ha/member/local_server.h"
 #include "ha/step/keys.h"
 #include "ha/step/postgres.h"
+#include "ha/step/recorded_positions.h"
 #include "ha/step/timelines.h"
 
 namespace pgdba::ha {
@@ -54,7 +58,11 @@ void QuorumElection::take_over(Step& step, const model::Keyed<Promise>& mine) {
   if (std::ssize(counted) < needed) return step.say_more("; " + reported);
   if (counted.contains(requested_candidate(step)) && request_.defers_to_candidate(step))
     return voter_.start_frozen(step);
-  if (!has_turn(step, mine, counted)) return;
+  if (!has_turn(step, mine, counted) || defers_to_last_leader(step, etcd_)) return;
+  // The promise of an older copy says nothing about the writes that its member has acknowledged since (H6).
+  for (const auto& [name, promise] : counted) {
+    if (is_behind_record(step, mine.value.position, name)) return step.say(kOlderData);
+  }
 
   Txn txn = leader_and_sync_unchanged(step);
   for (const auto& [name, promise] : counted) {
@@ -66,14 +74,14 @@ void QuorumElection::take_over(Step& step, const model::Keyed<Promise>& mine) {
   }
   consume_failover_request(step, txn);
   acquisition_.note_predecessor_fate(why_leader_is_gone(step));
-  acquisition_.acquire(
-      step, std::move(txn),
-      {"failover", fmt::format("{}; none is ahead of {}", reported, format_lsn(mine.value.position.lsn)),
-       acquisition_.next_timeline(step), sync_after(step, step.sync().leader)});
+  Claim claim{"failover", fmt::format("{}; none is ahead of {}", reported, format_lsn(mine.value.position.lsn)),
+              acquisition_.next_timeline(step), sync_after(step, step.sync().leader)};
+  claim.covers_writes = mine.value.position;
+  acquisition_.acquire(step, std::move(txn), claim);
 }
 
 // A voter that is ahead takes over itself. If it cannot lead, or this member was requested, its WAL is fetched first.
-// Voters with equal positions try in the order of their priorities and names.
+// Voters with equal positions try in the order of their priorities, replay backlogs and names.
 bool QuorumElection::has_turn(Step& step, const model::Keyed<Promise>& mine, const Promises& counted) {
   int rank = 0;
   std::string ahead;
@@ -88,8 +96,9 @@ bool QuorumElection::has_turn(Step& step, const model::Keyed<Promise>& mine, con
       ahead = name;
     } else if (theirs.may_lead && theirs.position == mine.value.position) {
       const int priority = step.member(name) == nullptr ? 1 : step.member(name)->tags.failover_priority;
-      const int own = step.self.tags.failover_priority;
-      if (priority > own || (priority == own && name < step.self.name)) ++rank;
+      if (std::tuple(-priority, theirs.backlog, name) <
+          std::tuple(-step.self.tags.failover_priority, mine.value.backlog, step.self.name))
+        ++rank;
     }
   }
   if (!ahead.empty() && step.rules.w8_not_behind_nofailover) {

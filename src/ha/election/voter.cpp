@@ -144,7 +144,9 @@ void Voter::make_promise(Step& step) {
   const std::optional<model::Position> position = final_position(step);
   if (!position || std::exchange(freeze_->promise_sent, true)) return;
   const bool may_lead = step.self.tags.may_lead() && !eligibility_.promotion_barred(step);
-  const Promise promise{Promise::State::active, freeze_->term, freeze_->leader, *position, may_lead, step.self.run_id};
+  Promise promise{Promise::State::active, freeze_->term, freeze_->leader, *position, may_lead, step.self.run_id};
+  // A running server has reached the end of its WAL (W3). One that did not in time was stopped.
+  if (step.stopped()) promise.backlog = std::max<uint64_t>(1, lag_bytes(position->lsn, step.pg().control->checkpoint));
   step.emit(Txn{{own_promise_unchanged(step), unchanged(KeyKind::leader, step.keys().leader)},
                 {Write{Key{KeyKind::promise, step.self.name}, promise, 0}},
                 {}},

@@ -2,7 +2,9 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <map>
 
+#include "ha/replica/kept_data.h"
 #include "ha/step/timelines.h"
 #include "ha/waits.h"
 
@@ -69,11 +71,24 @@ void DiskRecord::update(Step& step, bool etcd_was_reset) {
   if (!next.leader.empty()) next.members.insert(next.leader);
   for (const auto& [name, member] : keys.members) next.members.insert(name);
   if (keys.sync) next.members.insert(step.sync().standbys.begin(), step.sync().standbys.end());
-  for (const auto& [number, timeline] : keys.timelines) next.timelines[number] = timeline.value;
+  for (const auto& [number, timeline] : keys.timelines) {
+    if (number == next.acknowledged.timeline && next.timelines[number].nonce != timeline.value.nonce)
+      next.acknowledged = {};
+    next.timelines[number] = with_known_returns(number, timeline.value);
+  }
   compared_with_ = keys.revision;
   if (record_ == next) return;
   throttled_until_ = step.now + waits::kRetrySoon;
   step.emit(KeepRecord{std::move(next)}, "needed for recovery from etcd data loss");
+}
+
+void DiskRecord::note_acknowledged(Step& step, const model::Position& position) {
+  if (term_of_timeline(step, position.timeline) == 0 || record_->acknowledged == position) return;
+  if (step.under_way<KeepRecord>() || step.now < std::max(retry_at_, next_position_at_)) return;
+  next_position_at_ = step.now + waits::kPositionRecorded;
+  model::ClusterRecord next = *record_;
+  next.acknowledged = position;
+  step.emit(KeepRecord{std::move(next)}, "needed to recognize an election among older copies");
 }
 
 bool DiskRecord::names(const Step& step, const std::set<std::string>& members) const {
@@ -83,7 +98,18 @@ bool DiskRecord::names(const Step& step, const std::set<std::string>& members) c
 model::Term DiskRecord::term_of_timeline(const Step& step, uint32_t timeline) const {
   if (!record_) return 0;
   const auto known = record_->timelines.find(timeline);
-  return known != record_->timelines.end() && has_nonce(step, timeline, known->second.nonce) ? known->second.term : 0;
+  if (known == record_->timelines.end()) return 0;
+  const std::string& nonce = known->second.nonce;
+  return has_nonce(step, timeline, nonce) || has_nonce(step, timeline, kept_nonce(step, nonce)) ? known->second.term
+                                                                                                : 0;
+}
+
+model::TimelineRecord DiskRecord::with_known_returns(uint32_t timeline, model::TimelineRecord record) const {
+  constexpr size_t kReturnsKept = 32;
+  if (record_ && record_->timelines.contains(timeline) && record_->timelines.at(timeline).nonce == record.nonce)
+    record.returns.merge(std::map(record_->timelines.at(timeline).returns));
+  while (record.returns.size() > kReturnsKept) record.returns.erase(record.returns.begin());
+  return record;
 }
 
 }  // namespace pgdba::ha

@@ -16,6 +16,7 @@
 #include "ha/etcd/histories.h"
 #include "ha/etcd/outdated_etcd.h"
 #include "ha/member/local_server.h"
+#include "ha/replica/kept_data.h"
 #include "ha/step/keys.h"
 #include "ha/step/postgres.h"
 #include "ha/step/timelines.h"
@@ -41,6 +42,14 @@ bool DiskRecovery::promotion_is_lost(const Step& step) const {
   return step.config().standby_cluster && has_newer_data_than_etcd(step, disk_);
 }
 
+bool DiskRecovery::applies(const Step& step) const {
+  return step.no_cluster() || (!etcd_.reset_at() && only_etcd_is_behind(step, disk_));
+}
+
+static std::string_view what_etcd_lacks(const Step& step) {
+  return step.no_cluster() ? "etcd has no record of this cluster" : "etcd has no record of the last promotion";
+}
+
 DataWord DiskRecovery::own_report(const Step& step) const {
   DataWord report;
   if (end_ && step.present()) report = *end_;
@@ -58,14 +67,15 @@ DataWord DiskRecovery::own_report(const Step& step) const {
 }
 
 void DiskRecovery::publish_report(Step& step) {
-  if (step.keys().leader) end_.reset();
+  const bool needed = applies(step);
+  if (step.keys().leader || !needed) end_.reset();
   const auto mine = step.keys().data.find(step.self.name);
   const bool published = mine != step.keys().data.end();
   const bool has_data = step.pg().data == DataDir::present && !step.pg().pristine && step.pg().bootstrap_failed.empty();
   if (has_data || !published) empty_since_ = {};
-  if (!step.dcs_ready() || (!published && (!has_data || !step.no_cluster()))) return;
+  if (!step.dcs_ready() || (!published && (!has_data || !needed))) return;
   const Key key{KeyKind::data, step.self.name};
-  if (!step.no_cluster()) return void(step.emit(Txn{{}, {}, {key}}, "the cluster exists in etcd"));
+  if (!needed) return void(step.emit(Txn{{}, {}, {key}}, "the cluster exists in etcd"));
   if (!has_data) {  // the reading may be wrong, or the disk may not be mounted yet
     if (empty_since_ == BootTime{}) empty_since_ = step.now;
     if (!step.waits_until(empty_since_ + waits::kDataReturns))
@@ -133,29 +143,29 @@ DiskRecovery::Successor DiskRecovery::choose_successor(const Step& step) const {
       best = name;
     }
   }
-  constexpr std::string_view kLost = "etcd has no record of this cluster";
+  const std::string_view lost = what_etcd_lacks(step);
   if (!foreign.empty()) {
     return {"", fmt::format("{}, and {} has data from a different database system; to compare them and choose, run: "
                             "pgdba cluster recover",
-                            kLost, foreign)};
+                            lost, foreign)};
   }
   if (!missing.empty()) {
     return {"", fmt::format("{}: all members must report their positions to determine the newest data; missing: {}. To "
                             "continue without them, run: pgdba cluster recover",
-                            kLost, fmt::join(missing, ", "))};
+                            lost, fmt::join(missing, ", "))};
   }
   if (const auto others = conflicting_members(reports.at(best).value, reports);
       !others.empty() && step.rules.d6_compare_histories) {
     return {"",
             fmt::format("{}, and the history of {} conflicts with that of {}; to choose, run: pgdba cluster recover",
-                        kLost, best, fmt::join(others, ", "))};
+                        lost, best, fmt::join(others, ", "))};
   }
   if (!rank(best).first) {
     return {"", fmt::format("{}, and {}, which has the newest data, cannot be promoted (nofailover): remove the tag, "
                             "or run: pgdba cluster recover",
-                            kLost, best)};
+                            lost, best)};
   }
-  return {best, fmt::format("{}: {} has the newest data and becomes the leader", kLost, best)};
+  return {best, fmt::format("{}: {} has the newest data and becomes the leader", lost, best)};
 }
 
 bool DiskRecovery::recover(Step& step) {
@@ -171,7 +181,7 @@ bool DiskRecovery::recover(Step& step) {
         step.pg().unusable_why);
     return true;
   }
-  step.say("etcd has no record of this cluster: determining the end of local WAL");
+  step.say("{}: determining the end of local WAL", what_etcd_lacks(step));
   if (!determine_end(step)) return true;
   const Successor successor = choose_successor(step);
   const auto mine = step.keys().data.find(step.self.name);
@@ -189,6 +199,9 @@ bool DiskRecovery::recover(Step& step) {
 static std::map<uint32_t, model::TimelineRecord> timelines_with_reported(const Step& step,
                                                                          const model::ClusterRecord& record) {
   auto timelines = record.timelines;
+  for (auto& [number, timeline] : timelines) {  // R8
+    if (const std::string kept = kept_nonce(step, timeline.nonce); has_nonce(step, number, kept)) timeline.nonce = kept;
+  }
   for (const auto& [name, report] : step.keys().data) {
     for (const auto& [number, timeline] : report.value.timelines) {
       if (has_nonce(step, number, timeline.nonce)) timelines.emplace(number, timeline);

@@ -1,4 +1,5 @@
-// Chooses a leader from the members' disks, after etcd has lost its data and every agent has been restarted.
+// Chooses a leader from the members' disks, after etcd has lost its data or a promotion (D7), and every agent has been
+// restarted.
 //
 // Invariant (D2): that leader has every acknowledged write. It is the member with the greatest position, once every
 // member that any disk record names has reported its own. This follows from one leader to the next:
@@ -42,7 +43,9 @@ class DiskRecovery {
   [[nodiscard]] bool cluster_is_lost(const Step& step) const;
   // Whether etcd was restored to before the promotion of this standby cluster (D5).
   [[nodiscard]] bool promotion_is_lost(const Step& step) const;
-  // Maintains pgdba/data/NAME while etcd has no cluster. It needs no lease, and prevents initdb on other members (D1).
+  // Whether the members compare their data because etcd has no cluster, or an outdated one.
+  [[nodiscard]] bool applies(const Step& step) const;
+  // Maintains pgdba/data/NAME while that is so. It needs no lease, and prevents initdb on other members (D1).
   void publish_report(Step& step);
   // Returns false if this member only waits for others.
   bool recover(Step& step);

@@ -38,6 +38,8 @@ void EtcdTracker::observe(const Step& step) {
   const bool unknown =
       leader_seen_at_ == BootTime{} && (keys.term || !step.no_cluster()) && step.rules.l8_lease_of_before;
   if (keys.leader || unknown) leader_seen_at_ = step.now;
+  if (keys.leader) has_seen_leader_ = true;
+  if (step.is_primary() || (step.running() && !step.answers().streaming_from.empty())) has_replicated_ = true;
   leaderless_since_ = keys.leader ? std::nullopt : std::optional(leaderless_since_.value_or(step.now));
   if (keys.leader && keys.beat) beat_.note(keys.beat->mod, step.now);
   if (keys.failover) failover_.note(keys.failover->mod, step.now);

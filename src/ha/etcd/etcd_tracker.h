@@ -47,6 +47,8 @@ class EtcdTracker {
 
   // When the leader key last existed, or may have existed.
   [[nodiscard]] BootTime leader_seen_at() const { return leader_seen_at_; }
+  [[nodiscard]] bool has_seen_leader() const { return has_seen_leader_; }  // since this agent started
+  [[nodiscard]] bool has_replicated() const { return has_replicated_; }    // as the primary or a standby, since then
   [[nodiscard]] BootTime beat_seen_at() const { return beat_.at; }
   [[nodiscard]] BootTime failover_seen_at() const { return failover_.at; }
   [[nodiscard]] BootTime switchover_seen_at() const { return switchover_.at; }
@@ -75,6 +77,8 @@ class EtcdTracker {
   BootTime reset_since_{};
   uint32_t unknown_timeline_ = 0;  // a local one that etcd certainly has no record of
   BootTime leader_seen_at_{};
+  bool has_seen_leader_ = false;
+  bool has_replicated_ = false;
   std::optional<BootTime> leaderless_since_;
   Duration longer_ttl_{};  // leases with this earlier ttl can exist until longer_ttl_until_
   BootTime longer_ttl_until_{};

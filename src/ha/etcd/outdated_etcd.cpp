@@ -7,6 +7,8 @@
 
 #include "ha/etcd/disk_record.h"
 #include "ha/member/local_server.h"
+#include "ha/replica/kept_data.h"
+#include "ha/step/postgres.h"
 #include "ha/step/timelines.h"
 
 namespace pgdba::ha {
@@ -43,7 +45,7 @@ static bool missed_recovery(const Step& step, const model::ClusterRecord& stored
   const uint32_t forced = unfollowed_forced_timeline(step);
   if (forced == 0) return false;
   const auto seen = stored.timelines.find(forced);
-  return seen == stored.timelines.end() || seen->second != *timeline_record(step, forced);
+  return seen == stored.timelines.end() || seen->second.nonce != timeline_record(step, forced)->nonce;
 }
 
 // Empty if there is none. A higher timeline alone does not count, because a recovery may have abandoned it.
@@ -64,6 +66,7 @@ static bool replaced_by_remote(const Step& step, const model::Keyed<model::Timel
 std::string lost_local_timeline(const Step& step, const DiskRecord& disk) {
   const auto& stored = disk.record();
   if (!can_compare_timelines(step) || step.pg().timeline_starts.empty() || !stored) return {};
+  if (const uint32_t kept = kept_timeline(step, stored); kept != 0) return local_mark(step, kept);
   const auto end = end_of_local_wal(step);
   const uint32_t timeline = end ? end->timeline : step.pg().timeline_starts.rbegin()->first;
   if (stored->system_id != step.pg().control->system_id || disk.term_of_timeline(step, timeline) == 0) return {};
@@ -90,12 +93,43 @@ bool etcd_is_outdated(const Step& step, const DiskRecord& disk) {
   return has_newer_data_than_etcd(step, disk) || (may_take_lock && !member_ahead_of_etcd(step).empty());
 }
 
+// Every new term reserves a timeline or records a return (R8). One that began after the restore is unknown to a member
+// whose record was last written before it.
+static bool has_seen_current_term(const Step& step, const model::ClusterRecord& stored) {
+  const model::TimelineRecord* current = timeline_record(step, step.leader_timeline());
+  const auto seen = stored.timelines.find(step.leader_timeline());
+  if (current == nullptr || seen == stored.timelines.end() || seen->second.nonce != current->nonce) return false;
+  if (current->returns.empty()) return true;
+  const auto& [position, nonce] = *current->returns.rbegin();
+  return seen->second.returns.contains(position) && seen->second.returns.at(position) == nonce;
+}
+
+bool only_etcd_is_behind(const Step& step, const DiskRecord& disk) {
+  // Whether this cluster or another one is the primary may have changed since the snapshot.
+  const bool has_other_site = step.of_remote_primary() || step.in_standby_term() || step.config().site.linked;
+  if (step.keys().leader || step.config().pause || has_other_site || !etcd_is_outdated(step, disk)) return false;
+  return !has_newer_data_than_etcd(step, disk) ||
+         (kept_timeline(step, disk.record()) == 0 && has_seen_current_term(step, *disk.record()));
+}
+
+static void keep_newer_data(Step& step, uint32_t timeline, const LocalServer& server) {
+  const std::string why = step.state() + ", because another member resumed with older data";
+  step.say(why);
+  keep_timeline(step, timeline, why);
+  server.run_standby(step, standby_config(step, model::PgConfig::Upstream::none), why);
+  step.report_problem(fmt::format(
+      "{0}; to keep them, stop the other members and run: pgdba cluster recover --leader {1}; to discard them, run: "
+      "pgdba cluster reinit {1}",
+      why, step.self.name));
+}
+
 void await_forced_recovery(Step& step, const DiskRecord& disk, const LocalServer& server) {
   step.observe(100ms);
   if (!has_newer_data_than_etcd(step, disk)) {
     return server.start_standby(step, fmt::format("{} has newer data, whose timeline does not match the record in etcd",
                                                   member_ahead_of_etcd(step)));
   }
+  if (const uint32_t kept = kept_timeline(step, disk.record()); kept != 0) return keep_newer_data(step, kept, server);
   server.start_standby(step, "the local timeline does not match the record in etcd");
   std::string remedy = "start the members that were running before the restore, then run: pgdba cluster recover";
   if (step.keys().leader && step.leader_name() != step.self.name) {

@@ -1,6 +1,7 @@
 #include "ha/lock/leader_lock.h"
 
 #include "ha/step/keys.h"
+#include "ha/step/recorded_positions.h"
 
 namespace pgdba::ha {
 
@@ -72,10 +73,15 @@ void LeaderLock::move_to_new_ttl(Step& step) {
 }
 
 static void delete_leader_key(Step& step, model::Revision revision, const std::string& why) {
-  step.emit(Txn{{at_revision(KeyKind::leader, revision)},
-                {put(KeyKind::released, model::Released{step.newest_term(), step.self.name})},
-                {key_of(KeyKind::leader)}},
-            why, TxnFor::release);
+  Txn txn{{at_revision(KeyKind::leader, revision)},
+          {put(KeyKind::released, model::Released{step.newest_term(), step.self.name})},
+          {key_of(KeyKind::leader)}};
+  if (step.stopped() && step.pg().control && step.pg().control->state == model::ControlState::shut_down) {  // H6
+    model::Status status = step.keys().status ? step.keys().status->value : model::Status{};
+    status.positions = current_positions(step);
+    if (!status.positions.members.empty()) txn.puts.push_back(put(KeyKind::status, status));
+  }
+  step.emit(std::move(txn), why, TxnFor::release);
 }
 
 void LeaderLock::release(Step& step, const std::string& why) const {

@@ -24,11 +24,10 @@ Duration configured_failure_timeout(const Step& step) {
 // Empty if every member and every pooler observes the replica lease.
 static std::string replica_lease_obstacle(const model::ClusterView& keys) {
   for (const auto& [name, member] : keys.members) {
-    if (!member.value.grants_lease) return fmt::format("{} runs Patroni or an older pgdba", name);
+    if (!member.value.grants_lease) return fmt::format("{} runs Patroni or has not applied failure_timeout", name);
   }
   for (const auto& [name, pooler] : keys.poolers) {
-    if (!pooler.value.checks_lease)
-      return fmt::format("pooler {} runs an older pgdba or cannot reach the leader's REST API", name);
+    if (!pooler.value.checks_lease) return fmt::format("pooler {} cannot reach the leader's REST API", name);
   }
   return {};
 }

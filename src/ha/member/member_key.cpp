@@ -107,6 +107,8 @@ model::Member MemberKey::current_value(const Step& step, const Progress& progres
     m.timeline = step.answers().timeline;
     m.pending_restart = !step.answers().pending_restart.empty();
     m.pending_restart_reason = step.answers().pending_restart;
+  } else if (progress.has_newer_data_than_etcd) {  // D5: an older leader must not resume while this server starts
+    m.timeline = pg.timeline_starts.rbegin()->first;
   }
   if (step.is_primary()) m.xlog_location = step.answers().flush_lsn;
   if (step.is_standby()) {

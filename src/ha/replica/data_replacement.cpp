@@ -23,7 +23,12 @@ void DataReplacement::completed(Step& step, const Finished& finished) {
   if (!finished.is<Clone, Rewind>()) return;
   const bool ok = finished.ok();
   copies_.done_in = ok ? copies_.begun_in : -1;
-  if (!ok) retry_at_ = step.now + waits::kRetry;
+  if (std::exchange(retry_in_, step.current_term()) != step.current_term()) {
+    clones_.reset();
+    rewinds_.reset();
+  }
+  // A clone that succeeds but never streams is as expensive as one that fails.
+  retry_at_ = step.now + (finished.is<Clone>() ? clones_.next() : rewinds_.next());
   if (requests_.take_canceled_copy()) return;
   if (const auto* clone = finished.as<Clone>()) {
     // A failed copy of a replica is repeated from the leader.
@@ -33,7 +38,6 @@ void DataReplacement::completed(Step& step, const Finished& finished) {
   }
   if (std::exchange(copies_.rewinds_failed_in, copies_.begun_in) != copies_.begun_in) copies_.failed_rewinds = 0;
   copies_.failed_rewinds = ok ? 0 : copies_.failed_rewinds + 1;
-  copies_.rewind_failed_at = ok ? BootTime{} : step.now;
 }
 
 bool DataReplacement::copied_from_leader(const Step& step) const {
@@ -44,8 +48,14 @@ bool DataReplacement::rewind_keeps_failing(const Step& step) const {
   return copies_.rewinds_failed_in == step.current_term() && copies_.failed_rewinds >= 3;
 }
 
-void DataReplacement::slow_down_rewinds() {
-  retry_at_ = std::max(retry_at_, copies_.rewind_failed_at + waits::kRetryLater);
+void DataReplacement::note_replicating() {
+  cloned_replica_.clear();
+  retry_in_ = -1;
+}
+
+// Another leader, or the operator, may have removed the cause of the failures.
+BootTime DataReplacement::retry_at(const Step& step) const {
+  return retry_in_ == step.current_term() && !requests_.reinitialization() ? retry_at_ : BootTime{};
 }
 
 std::string DataReplacement::source(const Step& step) const {
@@ -85,14 +95,14 @@ void DataReplacement::clone_leader(Step& step, const std::string& why) {
   if (step.in_sync_set(step.self.name) && step.rules.w9_no_clone_of_voter && !step.termless()) {
     return step.say("waiting until the leader has dropped this member from the sync set");
   }
-  if (!step.local_ready() || !step.dcs_ready() || step.waits_until(retry_at_)) return;
+  if (!step.local_ready() || !step.dcs_ready() || step.waits_until(retry_at(step))) return;
   copies_.begun_in = step.current_term();
   clone_member(step, why);
 }
 
 void DataReplacement::replace(Step& step, const std::string& why, bool by_clone, const std::string& from,
                               const std::string& conn_url) {
-  if (step.waits_until(retry_at_)) return;
+  if (step.waits_until(retry_at(step))) return;
   if (!step.stopped()) {
     if (step.pg().process != PgProcess::stopping) stop_fast(step, why);
     return;

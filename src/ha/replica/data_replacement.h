@@ -7,6 +7,7 @@
 
 #include <string>
 
+#include "ha/backoff.h"
 #include "ha/step/step.h"
 
 namespace pgdba::ha {
@@ -21,7 +22,6 @@ class DataReplacement {
   // The data was copied in the current term, so it cannot have diverged from the leader.
   [[nodiscard]] bool copied_from_leader(const Step& step) const;
   [[nodiscard]] bool rewind_keeps_failing(const Step& step) const;
-  void slow_down_rewinds();
   // The source of the clone or rewind in progress.
   [[nodiscard]] std::string source(const Step& step) const;
   void say_progress(Step& step) const;
@@ -37,8 +37,9 @@ class DataReplacement {
   void distrust_copy() { copies_.done_in = -1; }
   // The last clone came from a replica, and has not streamed yet.
   [[nodiscard]] bool cloned_from_replica() const { return !cloned_replica_.empty(); }
-  void note_replicating() { cloned_replica_.clear(); }
-  [[nodiscard]] BootTime retry_at() const { return retry_at_; }
+  void note_replicating();
+  // When the next clone or rewind may begin.
+  [[nodiscard]] BootTime retry_at(const Step& step) const;
 
  private:
   // By the term of the leader at that time.
@@ -47,7 +48,6 @@ class DataReplacement {
     model::Term done_in = -1;
     model::Term rewinds_failed_in = -1;
     int failed_rewinds = 0;
-    BootTime rewind_failed_at{};
   };
 
   void clone_member(Step& step, const std::string& why);
@@ -56,7 +56,10 @@ class DataReplacement {
 
   Copies copies_;
   std::string cloned_replica_;
+  Backoff clones_{waits::kCloneAgain};
+  Backoff rewinds_{waits::kRetry};
   BootTime retry_at_{};
+  model::Term retry_in_ = -1;  // the term to which the delays apply
 };
 
 }  // namespace pgdba::ha

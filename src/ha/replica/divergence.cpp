@@ -4,8 +4,10 @@
 
 #include <utility>
 
+#include "ha/etcd/disk_record.h"
 #include "ha/etcd/etcd_tracker.h"
 #include "ha/replica/data_replacement.h"
+#include "ha/replica/kept_data.h"
 #include "ha/replica/leader_history.h"
 #include "ha/standby_cluster/remote_primary.h"
 #include "ha/standby_cluster/remote_wal.h"
@@ -36,10 +38,15 @@ bool Divergence::ends_before_fork(const Step& step) const {
          term_of(step, record->parent) && step.answers().flush_lsn <= record->begins;
 }
 
+Divergence::Finding Divergence::ancestor_of(const Step& step, uint32_t timeline) {
+  if (const model::TimelineRecord* record = timeline_record(step, timeline)) ancestor_of_ = record->nonce;
+  return {};
+}
+
 constexpr const char* kReadingWal = "waiting until PostgreSQL has read all of its own WAL";
 
 Divergence::Finding Divergence::find(Step& step) {
-  if (ends_before_fork(step)) return {};
+  if (ends_before_fork(step)) return ancestor_of(step, step.keys().term->value.timeline);
   const UpstreamHistory* leader = history_.current(step);
   if (leader == nullptr)
     return {Remedy::unknown,
@@ -49,6 +56,7 @@ Divergence::Finding Divergence::find(Step& step) {
   if (!step.stopped() && (!step.running() || (!step.answers().wal_exhausted && step.rules.w4_position_after_freeze)))
     return {Remedy::unknown, kReadingWal};
   const uint32_t timeline = step.stopped() ? step.pg().wal_end->timeline : step.answers().timeline;
+  if (split_from_cluster(step)) return {Remedy::clone, "the operator has chosen the data of another member"};
   // Data without a nonce may have been promoted outside the cluster, as a separated copy is.
   const bool unidentified = step.rules.r1_unique_timelines && !step.pg().timeline_nonces.contains(timeline);
   if ((step.termless() || unidentified) && timeline_collides(step, timeline, *leader)) {
@@ -67,6 +75,7 @@ Divergence::Finding Divergence::find(Step& step) {
 
 Divergence::Finding Divergence::compare_positions(const Step& step, const UpstreamHistory& leader, uint32_t timeline,
                                                   Lsn end) {
+  const bool can_keep = step.rules.r8_keep_newer_data && !step.termless() && timeline_record(step, timeline) != nullptr;
   if (timeline == leader.timeline) {
     if ((!step.stopped() && !step.answers().streaming_from.empty()) || end <= leader.flush_lsn ||
         leader.flush_lsn == Lsn{})
@@ -74,15 +83,23 @@ Divergence::Finding Divergence::compare_positions(const Step& step, const Upstre
     // Only a response that was requested after this end was seen can show that it is ahead.
     if (std::exchange(ahead_at_, end) != end) ahead_since_ = step.now;
     if (leader.asked_at <= ahead_since_) return {Remedy::unknown, "requesting the leader's WAL position again"};
-    return {Remedy::clone, fmt::format("local WAL ends at {}, past the leader's {} on the same timeline",
-                                       format_lsn(end), format_lsn(leader.flush_lsn))};
+    return {can_keep ? Remedy::keep : Remedy::clone,
+            fmt::format("local WAL ends at {}, past the leader's {} on the same timeline", format_lsn(end),
+                        format_lsn(leader.flush_lsn)),
+            timeline};
   }
   const auto fork = leader.ends.find(timeline);
+  const Remedy remedy =
+      can_keep && acknowledged_wal_was_dropped(step, disk_.record(), leader, timeline) ? Remedy::keep : Remedy::rewind;
   if (fork == leader.ends.end() || timeline > leader.timeline)
-    return {Remedy::rewind, fmt::format("local timeline {} is not in the leader's history", timeline)};
-  if (end <= fork->second) return {};
-  return {Remedy::rewind, fmt::format("local WAL ends at {} on timeline {}, past the fork at {}", format_lsn(end),
-                                      timeline, format_lsn(fork->second))};
+    return {remedy, fmt::format("local timeline {} is not in the leader's history", timeline), timeline};
+  if (end <= fork->second) return ancestor_of(step, leader.timeline);
+  const model::TimelineRecord* record = timeline_record(step, leader.timeline);
+  const bool from_archive = record != nullptr && record->nonce == ancestor_of_;
+  return {can_keep && !from_archive && fork_is_unproven(step, disk_.record(), leader, timeline) ? Remedy::keep : remedy,
+          fmt::format("local WAL ends at {} on timeline {}, past the fork at {}", format_lsn(end), timeline,
+                      format_lsn(fork->second)),
+          timeline};
 }
 
 // A member can be ahead of a standby leader without having diverged. Only the remote primary justifies discarding WAL

@@ -169,6 +169,7 @@ void Follower::join_leader(Step& step, const PgConfig& want) {
     return server_.measure_wal(step, "checking whether local WAL has diverged from the leader");
   const Divergence::Finding found = divergence_.find(step);
   if (found.remedy == Divergence::Remedy::unknown) return await_history(step, found.why);
+  if (found.remedy == Divergence::Remedy::keep) return rejoin_.keep(step, found.why, found.timeline);
   if (found.remedy != Divergence::Remedy::none)
     return void(rejoin_.rewind_or_clone(step, found.why, found.remedy == Divergence::Remedy::rewind));
   if (const auto* leader = history_.current(step);

@@ -8,6 +8,7 @@
 #include "ha/lock/leader_lock.h"
 #include "ha/member/requests.h"
 #include "ha/replica/data_replacement.h"
+#include "ha/replica/kept_data.h"
 #include "ha/replica/leader_history.h"
 #include "ha/replica/missing_wal.h"
 #include "ha/standby_cluster/remote_primary.h"
@@ -91,10 +92,7 @@ bool Rejoin::rewind_or_clone(Step& step, const std::string& why, bool rewindable
     replace(step, why, !rewind || fails);
     return true;
   }
-  if (rewind) {  // a later source may keep more WAL
-    replacement_.slow_down_rewinds();
-    replace(step, why, false);
-  }
+  if (rewind) replace(step, why, false);  // a later source may keep more WAL
   step.observe(1s);
   step.say(
       "{}: {}, and {} is off, so this data directory is left unchanged; run pgdba cluster reinit {} to reinitialize it",
@@ -104,7 +102,7 @@ bool Rejoin::rewind_or_clone(Step& step, const std::string& why, bool rewindable
                    : "pg_rewind cannot be used",
       use_pg_rewind ? "remove_data_directory_on_rewind_failure" : "remove_data_directory_on_diverged_timelines",
       lock_.is_owner(step) ? step.self.name + " --force" : step.self.name);
-  return rewind && step.now >= replacement_.retry_at();
+  return rewind && step.now >= replacement_.retry_at(step);
 }
 
 // While `sync` has no standbys and the other members wait too, one must go first.
@@ -163,6 +161,30 @@ bool Rejoin::leader_agent_seen_after(const Step& step, BootTime time) const {
   return peer != nullptr && peer->asked_at >= since && peer->is_primary && peer->running;
 }
 
+// The leader may own the lock and have lost its disk.
+bool Rejoin::leader_responds(Step& step, const std::string& why) {
+  const std::string name = step.leader_name();
+  const UpstreamHistory* response = response_of_leader(step);
+  if (response == nullptr || (response->term != 0 && response->term != step.current_term()) ||
+      step.now > response->asked_at + step.budgets.ttl) {
+    step.say("{}: waiting for {} to respond as the primary", why, name);
+    history_.request(step);
+    return false;
+  }
+  if (step.local_ready() && step.member(name)->runs_pgdba() && !leader_agent_seen_after(step, response->asked_at)) {
+    step.say("{}: waiting for the agent of {} to confirm that it runs the primary", why, name);
+    step.probe(name, 100ms);
+    return false;
+  }
+  return true;
+}
+
+void Rejoin::keep(Step& step, const std::string& why, uint32_t timeline) {
+  step.say(why);
+  step.observe(100ms);
+  if (leader_responds(step, why)) keep_timeline(step, timeline, why);
+}
+
 void Rejoin::replace(Step& step, const std::string& why, bool by_clone) {
   // Before PostgreSQL 16, pg_rewind does not reliably work against a standby.
   if (step.led_by_standby() && (lock_.is_owner(step) || !by_clone)) return remote_.copy(step, why, by_clone);
@@ -176,18 +198,7 @@ void Rejoin::replace(Step& step, const std::string& why, bool by_clone) {
   const model::Member& leader = *step.member(name);
   if (!by_clone && leader.checkpoint_after_promote_pending)
     return step.say("{}: waiting for the first checkpoint of {}", why, name);
-  if (step.pg().data == DataDir::present) {  // the leader may own the lock and have lost its disk
-    const UpstreamHistory* response = response_of_leader(step);
-    if (response == nullptr || (response->term != 0 && response->term != step.current_term()) ||
-        step.now > response->asked_at + step.budgets.ttl) {
-      step.say("{}: waiting for {} to respond as the primary", why, name);
-      return history_.request(step);
-    }
-    if (step.local_ready() && leader.runs_pgdba() && !leader_agent_seen_after(step, response->asked_at)) {
-      step.say("{}: waiting for the agent of {} to confirm that it runs the primary", why, name);
-      return step.probe(name, 100ms);
-    }
-  }
+  if (step.pg().data == DataDir::present && !leader_responds(step, why)) return;
   if (step.under_way<Clone>()) return step.say("cloning from {}", replacement_.source(step));
   if (!step.local_ready()) return step.say("{}: {}", why, by_clone ? "cloning" : "rewinding");
   step.say(why);

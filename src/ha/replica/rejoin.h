@@ -41,6 +41,8 @@ class Rejoin {
   bool reinitialize(Step& step);
   // For data that has diverged. Returns false if the settings allow neither.
   bool rewind_or_clone(Step& step, const std::string& why, bool rewindable);
+  // For data that may have acknowledged writes which the leader lacks (R8).
+  void keep(Step& step, const std::string& why, uint32_t timeline);
   // Leaves the sync set, waits for the other members, and then replaces the data.
   void replace(Step& step, const std::string& why, bool by_clone);
 
@@ -53,6 +55,7 @@ class Rejoin {
   [[nodiscard]] bool goes_first(const Step& step, bool by_clone) const;
   [[nodiscard]] std::string why_keep_data(const Step& step, bool by_clone) const;
   [[nodiscard]] bool leader_agent_seen_after(const Step& step, BootTime time) const;
+  bool leader_responds(Step& step, const std::string& why);
 
   const EtcdTracker& etcd_;
   const LeaderLock& lock_;

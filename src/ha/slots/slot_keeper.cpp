@@ -7,6 +7,7 @@
 
 #include "ha/lock/leader_lock.h"
 #include "ha/step/keys.h"
+#include "ha/step/recorded_positions.h"
 #include "ha/waits.h"
 
 namespace pgdba::ha {
@@ -42,7 +43,8 @@ model::Status SlotKeeper::status(const Step& step) const {
 void SlotKeeper::publish_status(Step& step) {
   if (step.now < status_at_ + step.budgets.publish_every) return;
   status_at_ = step.now;
-  const model::Status current = status(step);
+  model::Status current = status(step);
+  current.positions = current_positions(step);
   if (!step.keys().status || !(step.keys().status->value == current))
     step.emit(Txn{{}, {put(KeyKind::status, current)}, {}}, "status");
 }

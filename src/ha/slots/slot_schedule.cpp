@@ -1,6 +1,7 @@
 #include "ha/slots/slot_schedule.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "ha/replica/topology.h"
 #include "ha/waits.h"
@@ -55,7 +56,10 @@ std::optional<BootTime> SlotCopyTurn::due(const SlotsInput& in, const std::set<s
     missing_since_ = now;
     others_ready_since_.reset();
   }
-  if (missing.empty()) return std::nullopt;
+  if (missing.empty()) {
+    backoff_.reset();
+    return std::nullopt;
+  }
   if (!others_are_ready(in)) {
     others_ready_since_.reset();
   } else if (!others_ready_since_) {
@@ -70,8 +74,8 @@ std::optional<BootTime> SlotCopyTurn::due(const SlotsInput& in, const std::set<s
 }
 
 void SlotCopyTurn::attempted(BootTime now) {
-  attempted_ = missing_;
-  retry_at_ = now + waits::kCopySlotsAgain;
+  if (std::exchange(attempted_, missing_) != missing_) backoff_.reset();
+  retry_at_ = now + backoff_.next();
 }
 
 std::set<std::string> declared_logical_slots(const SlotsInput& in) {

@@ -8,6 +8,7 @@
 
 #include "base/lsn.h"
 #include "base/time.h"
+#include "ha/backoff.h"
 #include "ha/slots/slots.h"
 #include "model/cluster.h"
 
@@ -47,6 +48,7 @@ class SlotCopyTurn {
   BootTime missing_since_{};
   std::optional<BootTime> others_ready_since_;
   std::set<std::string> attempted_;
+  Backoff backoff_{waits::kCopySlotsAgain};
   BootTime retry_at_{};  // for attempted_
 };
 

@@ -55,6 +55,7 @@ void accept_offer(Step& step, const Eligibility& eligibility, Acquisition& acqui
                           format_lsn(offer.shutdown_lsn.value_or(Lsn{}))),
               acquisition.next_timeline(step)};
   if (step.sync_active()) claim.sync = sync_after(step, offer.from);
+  claim.covers_writes = position_on(step, step.answers().timeline, step.answers().flush_lsn);
   acquisition.acquire(step, std::move(txn), claim);
 }
 

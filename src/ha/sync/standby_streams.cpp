@@ -10,6 +10,8 @@
 #include "ha/etcd/disk_record.h"
 #include "ha/lock/leader_lock.h"
 #include "ha/replica/topology.h"
+#include "ha/step/timelines.h"
+#include "ha/sync/sync.h"
 #include "ha/waits.h"
 #include "model/tags.h"
 
@@ -43,6 +45,31 @@ void end_duplicate_walsender(Step& step) {
               "duplicate replication connection of a member");
     return;
   }
+}
+
+// A standby's flushed position can be within a record, which its promotion discards. A replayed position cannot.
+static Lsn replayed_by_enough(const model::PgAnswers& answers, const SyncNames& names) {
+  std::map<std::string, Lsn> by_name;
+  for (const model::ReplicationRow& row : answers.replication) {
+    if (row.state == "streaming" && names.names.contains(row.application_name) && row.replay <= row.flush)
+      by_name[row.application_name] = row.replay;
+  }
+  std::vector<Lsn> positions;
+  for (const auto& [name, position] : by_name) positions.push_back(position);
+  std::ranges::sort(positions, std::greater());
+  const auto needed = static_cast<size_t>(std::max(1, names.count));
+  return positions.size() < needed ? Lsn{} : positions[needed - 1];
+}
+
+std::optional<model::Position> acknowledged_end(const Step& step) {
+  if (!step.is_primary() || !step.admits_clients() || !step.sync_wanted() || !step.sync_active() ||
+      step.sync().leader != step.self.name)
+    return std::nullopt;
+  const SyncNames& names = step.pg().loaded->sync_names;
+  std::optional<model::Position> end = own_position(step);
+  if (!end || !sync_invariant(step.sync(), names)) return std::nullopt;
+  if (names.kind != SyncNames::Kind::none) end->lsn = std::min(end->lsn, replayed_by_enough(step.answers(), names));
+  return end->lsn > local_beginning(step, end->timeline) ? end : std::nullopt;
 }
 
 std::vector<std::string> StandbyStreams::update(const Step& step) {

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -17,6 +18,10 @@ class LeaderLock;
 
 // Terminates the older connection of a member that is connected twice, and would count twice (W9).
 void end_duplicate_walsender(Step& step);
+
+// A position on this primary up to which commits can be acknowledged, so that every election preserves the WAL before
+// it (R9). nullopt if there is none, as in asynchronous mode.
+std::optional<model::Position> acknowledged_end(const Step& step);
 
 class StandbyStreams {
  public:

@@ -32,7 +32,8 @@ using OnBackup = std::function<void(const BackupResult&)>;
 struct BackupOptions {
   deploy::TargetOptions target;
   RepositoryOptions place;
-  bool full = false;  // now: everything again, not only what has changed
+  bool full = false;   // now: everything again, not only what has changed
+  bool force = false;  // disable: even if the newest WAL cannot be archived
   // For `enable`. An option that is not given keeps its value.
   std::optional<bool> encrypt, clone;
   std::optional<int> keep;
@@ -55,6 +56,7 @@ struct RestoreOptions {
   int port_offset = -1;  // -1: the first that is free
   double timeout_s = 90;
   bool in_place = false;
+  bool replay_tablespaces = false;
   std::string confirm;       // the cluster's name, in place of typing it
   bool discard_old = false;  // of an earlier restore in place
   deploy::OnReady on_ready;  // of the new cluster

@@ -55,8 +55,6 @@ Done backup_drill(Context& context, const BackupOptions& options) {
     done.error().next =
         fmt::format("pgdba backup{} --full   takes a backup that does not depend on older ones", site->flag());
   if (!done) return tl::unexpected(done.error());
-  if (!done->boolean("commit_verified"))
-    context.progress.warn("the latest commit was not verified, because a member runs an earlier version of pgdba");
   context.progress.say(fmt::format("{} passed the restore test: {}, checked in {}", done->text("label"),
                                    human_bytes(static_cast<uint64_t>(done->integer("bytes"))),
                                    human_seconds(context.progress.elapsed_seconds())));

@@ -23,27 +23,48 @@ constexpr int kArchiveTimeout = 60;  // so much the archive may lack of a quiet 
 // Archives nothing and is glad about it: archive_mode can only be switched off by a restart.
 constexpr const char* kNoArchive = "true";
 
+// Fields of a plan that is stored disabled before its stanza is created, so that a repeated command finds both.
+constexpr std::string_view kUnfinished = "unfinished", kGeneratedKey = "generated_key";
+
 struct Setup {
   backup::Repository repository;
   bool takes_over = false;  // a stanza that pgdba did not create
   bool new_key = false;
-  bool given_key = false;  // from the environment, for a new stanza, so that nothing verifies it
-  bool restarts = false;   // archive_mode is new
+  bool given_key = false;   // from the environment, for a new stanza, so that nothing verifies it
+  bool restarts = false;    // archive_mode is new
+  bool new_stanza = false;  // no WAL has been archived to it yet
 };
 
-Outcome<void> make_keys(const BackupOptions& options, Setup& setup) {
+bool is_unfinished(const BackupSite& site) {
+  return site.plan && !site.plan->enabled && site.config[wire::kBackupKey].boolean(kUnfinished);
+}
+
+// `interrupted`: what an interrupted command has stored, or null. Its key may have been shown, so it is used again.
+Outcome<void> make_keys(const BackupOptions& options, const backup::Repository* interrupted, bool was_generated,
+                        Setup& setup) {
   backup::Keys& keys = setup.repository.keys;
-  const bool is_new = setup.repository.plan.stanza.empty();
+  wire::BackupPlan& plan = setup.repository.plan;
+  const bool resumes = interrupted != nullptr && plan.stanza == interrupted->plan.stanza;
+  const bool is_new = plan.stanza.empty() || resumes;
+  const Secret earlier = interrupted != nullptr && was_generated ? interrupted->keys.cipher : Secret();
+  if (!is_new && keys.cipher.reveal() == earlier.reveal()) keys.cipher = {};  // it is not the key of an adopted stanza
   if (!is_new && options.encrypt && *options.encrypt == keys.cipher.empty())
     return give_up(Exit::refused, "cannot enable or disable encryption for existing backups",
                    "another --repo, after pgdba backup disable");
   if (options.encrypt == false) keys.cipher = {};
-  setup.new_key = is_new && keys.cipher.empty() && options.encrypt.value_or(setup.repository.plan.in_s3());
-  setup.given_key = is_new && !keys.cipher.empty();
-  auto cipher = setup.new_key ? deploy::generate_secret() : keys.cipher;
+  if (is_new && keys.cipher.empty() && options.encrypt.value_or(!resumes && plan.in_s3())) {
+    auto cipher = earlier.empty() ? deploy::generate_secret() : earlier;
+    if (!cipher) return tl::unexpected(as_failure(cipher.error()));
+    keys.cipher = std::move(*cipher);
+    setup.new_key = true;
+  }
+  const bool same_key = resumes && keys.cipher.reveal() == interrupted->keys.cipher.reveal();
+  setup.new_key = setup.new_key || (same_key && was_generated);
+  setup.given_key = is_new && !same_key && !setup.new_key && !keys.cipher.empty();
+  if (resumes && !same_key) plan.stanza.clear();  // a stanza has the key with which it was created
+  setup.new_stanza = is_new;
   auto authority = net::make_authority("backups");
-  if (!cipher || !authority) return tl::unexpected(as_failure(cipher ? authority.error() : cipher.error()));
-  keys.cipher = std::move(*cipher);
+  if (!authority) return tl::unexpected(as_failure(authority.error()));
   keys.authority_key = authority->key;
   keys.authority = authority->certificate;
   return {};
@@ -53,6 +74,7 @@ Outcome<Setup> plan_setup(Context& context, const BackupOptions& options, const 
   std::optional<backup::Repository> known;
   if (site.plan) {
     auto own = site.repository();
+    if (!own && is_unfinished(site)) return tl::unexpected(own.error());
     if (!own) context.progress.warn("could not read the current keys: " + own.error().text);
     known = own.value_or(backup::Repository{*site.plan, {}, {}});
   }
@@ -60,11 +82,14 @@ Outcome<Setup> plan_setup(Context& context, const BackupOptions& options, const 
   if (!named) return tl::unexpected(named.error());
   if (auto detected = site.detect_uri_style(*named); !detected) return tl::unexpected(detected.error());
   Setup out{std::move(*named), !options.place.stanza.empty()};
-  if (auto made = make_keys(options, out); !made) return tl::unexpected(made.error());
+  const bool was_generated = site.config[wire::kBackupKey].boolean(kGeneratedKey);
+  if (auto made = make_keys(options, is_unfinished(site) ? &*known : nullptr, was_generated, out); !made)
+    return tl::unexpected(made.error());
   wire::BackupPlan& plan = out.repository.plan;
   if (auto read = read_schedule(options, context.loop.wall_now(), plan); !read) return tl::unexpected(read.error());
   const bool closed = site.stanza_is_closed() && !out.takes_over && plan.stanza == site.plan->stanza;
   if (plan.stanza.empty() || closed) plan.stanza = backup::new_stanza(site.name());
+  out.new_stanza = out.new_stanza || closed;
   plan.enabled = true;
   plan.keys = backup::random_word();
   plan.since = context.loop.wall_now();
@@ -174,12 +199,18 @@ void warn_of_earlier_backups(const Progress& progress, const BackupSite& site, c
         "backups need this exact value, so store it as well");
 }
 
-// A broken repository is a reason to disable backups, so a failure is only a warning.
-void archive_remaining_wal(Progress& progress, const BackupSite& site) {
-  if (site.action->before.standby_cluster()) return;
+Outcome<void> archive_remaining_wal(Progress& progress, const BackupSite& site, bool force) {
+  if (site.action->before.standby_cluster()) return {};
   progress.phase("archiving the newest WAL");
-  if (const auto archived = site.run_on_leader(job("flush")); !archived)
-    progress.warn("the newest writes may not be archived: " + archived.error().text);
+  const auto archived = site.run_on_leader(job("flush"));
+  if (archived) return {};
+  const std::string problem = "the newest writes may not be archived: " + archived.error().text;
+  if (!force)
+    return give_up(
+        Exit::refused, problem + "; backups are still enabled",
+        fmt::format("pgdba status{0}   or, to leave those writes out: pgdba backup disable{0} --force", site.flag()));
+  progress.warn(problem);
+  return {};
 }
 
 std::string repository_options(const wire::BackupPlan& plan) {
@@ -189,19 +220,36 @@ std::string repository_options(const wire::BackupPlan& plan) {
   return plan.endpoint.empty() ? out : out + " --endpoint " + plan.endpoint;
 }
 
+wire::JsonValue with_progress(wire::JsonValue plan, const wire::JsonValue& unfinished,
+                              const wire::JsonValue& generated_key) {
+  return plan.set(kUnfinished, unfinished).set(kGeneratedKey, generated_key);
+}
+
+Outcome<void> store_unfinished_plan(const BackupSite& site, const Setup& setup) {
+  if (auto kept = site.run_on_all(job("settle", setup.repository)); !kept) return kept;
+  wire::BackupPlan plan = setup.repository.plan;
+  plan.enabled = false;
+  return site.patch_config(wire::JsonValue().set(wire::kBackupKey, with_progress(json_of(plan), true, setup.new_key)));
+}
+
 Outcome<void> begin_archiving(Progress& progress, const BackupSite& site, const Setup& setup) {
   const wire::BackupPlan& plan = setup.repository.plan;
   if (auto shared = plan.in_s3() ? Outcome<void>() : check_shared_directory(site, plan.repo); !shared) return shared;
+  if (auto stored = setup.new_stanza ? store_unfinished_plan(site, setup) : Outcome<void>(); !stored) return stored;
   if (auto made = site.run(site.any_member(), job("create", setup.repository)); !made)
     return tl::unexpected(made.error());
   report_key(progress, setup);
-  if (!setup.takes_over && (!site.plan || site.plan->repo != plan.repo)) warn_of_earlier_backups(progress, site, setup);
-  if (auto kept = site.run_on_all(job("settle", setup.repository)); !kept) return kept;
+  if (!setup.takes_over && (!site.plan || site.plan->repo != plan.repo || is_unfinished(site)))
+    warn_of_earlier_backups(progress, site, setup);
+  if (auto kept = setup.new_stanza ? Outcome<void>() : site.run_on_all(job("settle", setup.repository)); !kept)
+    return kept;
   const wire::JsonValue& before = site.config["postgresql"]["parameters"];
   wire::JsonValue parameters;
   if (before["archive_mode"] != "always") parameters.set("archive_mode", "on");
   if (before["archive_timeout"].is_null()) parameters.set("archive_timeout", kArchiveTimeout);
-  if (auto set = site.patch_config(archiving_patch(plan, std::move(parameters))); !set) return set;
+  wire::JsonValue patch = archiving_patch(plan, std::move(parameters));
+  patch.set(wire::kBackupKey, with_progress(patch[wire::kBackupKey], nullptr, nullptr));
+  if (auto set = site.patch_config(patch); !set) return set;
   progress.phase(fmt::format("{} archives to {}; {}, and {} full backups are kept", site.name(), plan.repo,
                              describe_schedule(plan), plan.keep));
   return {};
@@ -230,7 +278,7 @@ Done backup_enable(Context& context, const BackupOptions& options) {
   plan.keep = options.keep.value_or(plan.keep);
   const std::string what =
       fmt::format("{} to {}{}", site->name(), plan.repo,
-                  setup->restarts ? ", and perform a rolling restart that changes the leader" : "");
+                  setup->restarts ? ", and perform a rolling restart that can change the leader" : "");
   if (context.progress.dry_run()) {
     context.progress.plan(fmt::format("would archive {}, then take a backup; {}, and {} full backups are kept\n", what,
                                       describe_schedule(plan), plan.keep));
@@ -264,7 +312,8 @@ Done backup_disable(Context& context, const BackupOptions& options) {
       !sure)
     return tl::unexpected(sure.error());
   context.progress.restart_clock();
-  archive_remaining_wal(context.progress, *site);
+  if (auto archived = archive_remaining_wal(context.progress, *site, options.force); !archived)
+    return tl::unexpected(archived.error());
   const wire::JsonValue& before = site->config["postgresql"]["parameters"];
   wire::JsonValue parameters = wire::JsonValue::object();
   // With an empty command, PostgreSQL would keep all WAL.

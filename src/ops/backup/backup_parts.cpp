@@ -29,10 +29,9 @@ Outcome<wire::JsonValue> call_jobs(const BackupSite& site, const MemberSight& me
                  : action.send(member.endpoint, "GET", path + "/" + id, "", 15s);
   if (!answer && answer.error().exit == Exit::refused) return tl::unexpected(answer.error());
   if (answer && answer->status == 501)
-    return give_up(
-        Exit::refused,
-        fmt::format("{} runs Patroni, or a version of pgdba without {} support", member.name, site.service.name),
-        "restart its agent with this version of pgdba");
+    return give_up(Exit::refused,
+                   fmt::format("{} runs Patroni, which has no {} support", member.name, site.service.name),
+                   "replace its Patroni with pgdba agent; see docs/migrate.md");
   auto json = answer && answer->status == 200
                   ? wire::parse_json_value(answer->body)
                   : fail(Errc::unavailable, answer ? client::message_of(*answer) : answer.error().text);
@@ -200,10 +199,9 @@ Outcome<backup::Repository> BackupSite::repository() const {
 Outcome<void> BackupSite::detect_uri_style(backup::Repository& repository) const {
   if (!repository.plan.in_s3() || !repository.plan.uri_style.empty()) return {};
   const auto detected = run(any_member(), job("uri_style", repository));
-  if (detected) repository.plan.uri_style = detected->text("uri_style");
-  // A member of an earlier release refuses the job, and supports only the default style.
-  if (detected || detected.error().exit == Exit::refused) return {};
-  return tl::unexpected(detected.error());
+  if (!detected) return tl::unexpected(detected.error());
+  repository.plan.uri_style = detected->text("uri_style");
+  return {};
 }
 
 wire::JsonValue parameters_patch(wire::JsonValue parameters) {

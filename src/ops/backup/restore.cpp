@@ -6,6 +6,7 @@
 
 #include "base/text.h"
 #include "ops/backup/restore_parts.h"
+#include "wire/background_workers.h"
 
 namespace pgdba::ops {
 
@@ -23,14 +24,16 @@ void say_how_to_fetch(const Progress& progress, const std::string& cluster) {
 Outcome<backup::Restored> fill_empty_cluster(Context& context, const deploy::UpOptions& cluster, const Origin& origin,
                                              const backup::RestoreOrder& order) {
   auto site = BackupSite::find(context, {cluster.name, {}, {}});
-  const auto staged = site.and_then(
-      [&](BackupSite& empty) { return replace_data(empty, origin, order, from_seconds(cluster.timeout_s), false); });
+  const auto staged = site.and_then([&](BackupSite& empty) {
+    return replace_data(empty, origin, order, from_seconds(cluster.timeout_s), Replacement::new_copy);
+  });
   if (!staged && staged.error().exit == Exit::timed_out) return tl::unexpected(staged.error());
   if (!staged)
     return give_up(Exit::failed, staged.error().text,
                    fmt::format("pgdba down --name {} --purge   removes the empty cluster", cluster.name));
   (void)site->run_on_all(job("discard").set("kept", true));
-  return backup::Restored{{}, (*staged)["parameters"], {}, {}, staged->boolean("complete", true)};
+  return backup::Restored{{}, (*staged)["parameters"],           {},
+                          {}, staged->boolean("complete", true), staged->boolean("has_libraries")};
 }
 
 Done restore_new_cluster(Context& context, const RestoreOptions& options, const Origin& origin,
@@ -65,6 +68,12 @@ Done restore_new_cluster(Context& context, const RestoreOptions& options, const 
   if (!restored) return tl::unexpected(restored.error());
   if (context.progress.dry_run()) return Exit::done;
   take_settings(context, {cluster.name, {}, {}}, restored->parameters);
+  if (restored->has_libraries)
+    context.progress.say(fmt::format(
+        "background workers are disabled, because those of extensions such as pg_cron could act on the original "
+        "cluster. To enable them: pgdba cluster config set --name {0} {1}.{2}=true && pgdba cluster restart --name {0} "
+        "--pending",
+        cluster.name, wire::kBackupKey, wire::kBackgroundWorkersKey));
   say_how_to_fetch(context.progress, cluster.name);
   if (!restored->complete) return tl::unexpected(incomplete_restore(cluster.name));
   return Exit::done;
@@ -109,8 +118,9 @@ Done restore(Context& context, const RestoreOptions& options) {
   if (options.in_place) return restore_in_place(context, options, *target);
   const auto origin = find_origin(context, options.target, options.place, true);
   if (!origin) return tl::unexpected(origin.error());
-  const auto order = choose_order(*origin, *target, options.backup);
+  auto order = choose_order(*origin, *target, options.backup);
   if (!order) return tl::unexpected(order.error());
+  order->replay_tablespaces = options.replay_tablespaces;
   name_other_stanzas(context.progress, *origin, options, *target);
   return restore_new_cluster(context, options, *origin, *order);
 }

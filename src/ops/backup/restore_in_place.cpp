@@ -8,6 +8,7 @@
 #include "ops/sites/cluster_role.h"
 #include "ops/standby_cluster.h"
 #include "ops/upgrade/upgrade.h"
+#include "wire/background_workers.h"
 
 namespace pgdba::ops {
 
@@ -51,7 +52,7 @@ Outcome<void> check_concurrent_changes(BackupSite& site, const Origin& origin, c
                    "the backup settings were changed concurrently or could not be read; nothing was changed",
                    "the same command again");
   const std::string before = staged.text("password_digest");
-  if (before.empty()) return {};  // an older agent, or there was no primary
+  if (before.empty()) return {};  // there was no primary
   const std::string now = site.run(source, job("password_digest")).value_or(wire::JsonValue()).text("password_digest");
   if (now.empty()) {
     site.action->progress().warn(
@@ -94,7 +95,8 @@ Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration ti
 }  // namespace
 
 Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
-                                      Duration timeout, bool ask) {
+                                      Duration timeout, Replacement kind) {
+  const bool ask = kind == Replacement::ask;
   Progress& progress = site.action->context.progress;
   MemberSight source = site.any_member();
   for (const MemberSight& member : site.action->before.members) {
@@ -112,8 +114,6 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   deploy::say_last_transaction(progress, parse_utc(staged->text("last_transaction")));
   if (const auto* warnings = (*staged)["warnings"].as_list()) {
     for (const wire::JsonValue& warning : *warnings) progress.warn(warning.as_text() ? *warning.as_text() : "");
-  } else if (order.target.kind != backup::RecoveryTarget::Kind::backup) {
-    progress.warn(source.name + " runs an older pgdba, which may replay a DROP DATABASE that follows the target");
   }
   if (ask && progress.ask(fmt::format(
                  "All writes to {0} after the recovery target will be removed from it. Type {0} to continue: ",
@@ -125,6 +125,11 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   if (auto unchanged = check_concurrent_changes(site, origin, source, *staged); !unchanged) {
     (void)site.run(source, job("discard"));
     return tl::unexpected(unchanged.error());
+  }
+  if (kind == Replacement::new_copy && staged->boolean("has_libraries")) {
+    const wire::JsonValue disabled = wire::JsonValue().set(wire::kBackgroundWorkersKey, false);
+    if (auto set = site.patch_config(wire::JsonValue().set(wire::kBackupKey, disabled)); !set)
+      return tl::unexpected(set.error());
   }
   // A member that does not take this order clones the leader.
   for (const MemberSight& member : site.action->before.members) {
@@ -172,7 +177,8 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
   progress.say("restoring " + what);
   progress.restart_clock();
   const auto before = site->plan;
-  const auto staged = replace_data(*site, *origin, *order, from_seconds(options.timeout_s), ask);
+  const auto staged = replace_data(*site, *origin, *order, from_seconds(options.timeout_s),
+                                   ask ? Replacement::ask : Replacement::confirmed);
   if (!staged) return tl::unexpected(staged.error());
   if (!before || before->repo != origin->repository.plan.repo)
     take_settings(context, options.target, (*staged)["parameters"]);
@@ -181,6 +187,7 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
   progress.say(
       fmt::format("{} is restored. Each member keeps its old data until you run: pgdba restore{} --discard-old",
                   site->name(), site->flag()));
+  site->action->say_if_strict_mode_is_suspended();
   if (before)
     progress.say(fmt::format("Earlier backups remain available: pgdba restore{} --stanza {} --to …", site->flag(),
                              before->stanza));

@@ -12,9 +12,14 @@ namespace pgdba::ops {
 // restore_in_place.cpp
 Done restore_in_place(Context& context, const RestoreOptions& options, const backup::RecoveryTarget& target);
 Done discard_old_data(Context& context, const RestoreOptions& options);
-// Returns the result of stage_job(). `ask`: the operator must type the cluster's name before its data is replaced.
+enum class Replacement {
+  ask,        // the operator must type the cluster's name before its data is replaced
+  confirmed,  // the operator has done so in advance
+  new_copy,   // the cluster was created empty for this restore
+};
+// Returns the result of stage_job().
 Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
-                                      Duration timeout, bool ask);
+                                      Duration timeout, Replacement kind);
 
 // restore.cpp
 // The order by which a member becomes a replica of the restored data from the same backup.

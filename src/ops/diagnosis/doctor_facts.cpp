@@ -15,6 +15,7 @@
 #include "wire/backup_plan.h"
 #include "wire/config_json.h"
 #include "wire/flow_problems.h"
+#include "wire/strict_default.h"
 
 namespace pgdba::ops {
 
@@ -181,6 +182,10 @@ void cluster_facts(const Sight& cluster, const std::string& config, const Comman
   if (auto read = wire::parse_dynamic_config(config)) {
     fact.set("mode", read->config.synchronous_mode == model::SyncMode::off ? "off" : "on");
     const auto runs_pgdba = [](const MemberSight& member) { return member.status && member.status->pgdba; };
+    const wire::JsonValue stored = wire::parse_json_value(config).value_or(wire::JsonValue());
+    if (std::ranges::all_of(cluster.members, runs_pgdba) && stored["synchronous_mode_strict"].is_null() &&
+        stored[wire::kStrictKey]["default"].is_null())
+      fact.set("strict", "unset");
     const auto is_remote = [&](const MemberSight& member) { return member.host != cluster.members.front().host; };
     if (std::ranges::all_of(cluster.members, runs_pgdba) && std::ranges::any_of(cluster.members, is_remote))
       fact.set("replica_lease", read->config.failure_timeout > Duration{} ? "on" : "off");

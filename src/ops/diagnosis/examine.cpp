@@ -11,7 +11,6 @@
 #include "ops/config_access.h"
 #include "ops/diagnosis/doctor_facts.h"
 #include "ops/diagnosis/doctor_remedies.h"
-#include "ops/diagnosis/external_writes.h"
 #include "ops/diagnosis/slot_facts.h"
 #include "ops/diagnosis/vacuum_scan.h"
 #include "ops/recover.h"
@@ -95,12 +94,14 @@ void dead_row_facts(net::Loop& loop, Examination& seen, const Commands& commands
 }
 
 // Returns the response of each member to GET /metrics, which has its disks, and reads the dynamic configuration.
-std::map<std::string, std::string> fetch_config_and_metrics(Rest& rest, Examination& seen, Duration timeout) {
+std::map<std::string, std::string> fetch_config_and_metrics(Rest& rest, Examination& seen, Duration timeout,
+                                                            bool thorough) {
   std::map<std::string, std::string> metrics;
   const std::string endpoint = client::best_endpoint(seen.full.sight);
   if (endpoint.empty()) return metrics;
   std::vector<std::string> names;
-  std::vector<client::Call> calls = {{.url = endpoint + "/config"}};
+  // `status` sends the password only to a cluster of this machine.
+  std::vector<client::Call> calls = {{.url = endpoint + "/config", .login = thorough || !seen.files.passfile.empty()}};
   for (const MemberSight& member : seen.full.sight.members) {
     if (!member.status || !member.status->pgdba) continue;
     names.push_back(member.name);
@@ -108,6 +109,10 @@ std::map<std::string, std::string> fetch_config_and_metrics(Rest& rest, Examinat
   }
   const auto answers = rest.calls(calls, timeout);
   if (answers[0] && answers[0]->status == 200) seen.config = answers[0]->body;
+  if (answers[0] && (answers[0]->status == 401 || answers[0]->status == 403) && !thorough) {
+    const auto summary = rest.call({.url = endpoint + std::string(wire::kConfigSummary)}, timeout);
+    if (summary && summary->status == 200) seen.config = summary->body;
+  }
   for (size_t i = 0; i < names.size(); ++i) {
     if (answers[i + 1] && answers[i + 1]->status == 200) metrics[names[i]] = answers[i + 1]->body;
   }
@@ -143,7 +148,9 @@ void note_silence(Examination& seen) {
   }
   if (!seen.full.machine_unknown.empty()) seen.unknown.push_back({"", seen.full.machine_unknown});
   if (seen.config.empty() && seen.full.sight.answers > 0)
-    seen.unknown.push_back({"", "the dynamic configuration could not be read"});
+    seen.unknown.push_back({"",
+                            "the dynamic configuration could not be read; if it needs a password, use sudo, or set "
+                            "PGDBA_REST_USER and PGDBA_REST_PASSWORD"});
   for (const doctor::Fact& backups : seen.facts[doctor::kBackups]) {
     if (backups.is("completed", "unknown"))
       seen.unknown.push_back({"", "the leader has not read the backup repository yet"});
@@ -211,7 +218,7 @@ Examination examine_without_sql(Context& context, Rest& rest, const Deployment& 
   const Sight& status = seen.full.sight;
   seen.files = deployment.files();
   // These members have just responded.
-  const auto metrics = fetch_config_and_metrics(rest, seen, std::max<Duration>(timeout, 2s));
+  const auto metrics = fetch_config_and_metrics(rest, seen, std::max<Duration>(timeout, 2s), thorough);
   if (thorough) await_backup_figures(rest, deployment, seen, timeout);
   deployment.check_etcd(context, seen.full, timeout);
   deployment.check_poolers(context, seen.full.sight, timeout);
@@ -263,7 +270,6 @@ Examination examine(Context& context, Rest& rest, const Deployment& deployment, 
   const Sight& status = seen.full.sight;
   const Commands commands(deployment, status, seen.connections);
   ask_members(context, seen, commands, !seen.files.passfile.empty(), std::max<Duration>(timeout, kLeastForPostgres));
-  external_write_facts(context.loop, deployment, commands, std::max<Duration>(timeout, kLeastForPostgres), seen);
   dead_row_facts(context.loop, seen, commands, std::max<Duration>(timeout, kLeastForPostgres));
   setting_facts(seen.config, seen.facts);
   explain_slots(status, seen.config, seen.facts);

@@ -68,10 +68,7 @@ Outcome<void> PasswordRotator::check_cluster(const Secret& rest_password) {
     return {};
   });
   if (ready) return {};
-  return give_up(Exit::refused, "cannot rotate the passwords: " + ready.error().text,
-                 ready.error().code == Errc::not_found
-                     ? "update pgdba and restart its services there, then: " + command_
-                     : action_.status_command());
+  return give_up(Exit::refused, "cannot rotate the passwords: " + ready.error().text, action_.status_command());
 }
 
 Outcome<void> PasswordRotator::check_superuser(bool resumed) {
@@ -191,8 +188,7 @@ Outcome<RotatedPasswords> PasswordRotator::run() {
     return out;
   }
   for (const std::string& name : checks_.unavailable())
-    progress.warn(name +
-                  " is unreachable; if it runs an older pgdba, it cannot load the new passwords until it is updated");
+    progress.warn(name + " is unreachable, and will load the new passwords when it returns");
   const auto confirmed = progress.confirm(fmt::format("{} {}?", out.resumed ? "Finish changing" : "Change", what));
   if (!confirmed) return tl::unexpected(confirmed.error());
   action_.context.progress.restart_clock();

@@ -43,9 +43,7 @@ Result<void> RotationChecks::refresh() {
   if (!status_.leader_answers) return fail(Errc::unavailable, "the cluster has no leader");
   for (const auto& host : hosts_) {
     if (host.state == HostState::unsupported)
-      return fail(
-          Errc::not_found,
-          fmt::format("the keeper of {} is stopped, cannot reach this server, or runs an older pgdba", host.name));
+      return fail(Errc::not_found, fmt::format("the keeper of {} is stopped or cannot reach this server", host.name));
   }
   return {};
 }
@@ -66,7 +64,7 @@ Result<std::string> RotationChecks::agent_step(const MemberSight& member, const 
   auto response = rest.call({.url = member.endpoint + wire::kRotationPath, .method = "POST", .body = "{}"}, 3s);
   if (!response) return fail(Errc::unavailable, member.name + ": " + response.error().text);
   if (response->status == 401) return fail(Errc::denied, member.name + " rejects the password of the REST API");
-  if (response->status == 501) return fail(Errc::not_found, member.name + " runs an older pgdba");
+  if (response->status == 501) return fail(Errc::not_found, member.name + " runs Patroni");
   if (response->status != 200) return fail(Errc::unavailable, member.name + ": " + client::message_of(*response));
   return wire::parse_json_value(response->body).map([](const wire::JsonValue& value) { return value.text("step"); });
 }
@@ -81,9 +79,7 @@ Result<void> RotationChecks::check_loaded(const std::string& step, const Secret&
   }
   for (const auto& host : hosts_) {
     if (host.state == HostState::up && host.step != step)
-      return fail(Errc::unavailable,
-                  fmt::format("the pooler on {} has not loaded the passwords; restart it if it runs an older pgdba",
-                              host.name));
+      return fail(Errc::unavailable, fmt::format("the pooler on {} has not loaded the passwords", host.name));
   }
   return {};
 }
@@ -172,7 +168,7 @@ Result<std::vector<std::string>> RotationChecks::superuser_applications() {
     const auto rows = query(member,
                             "SELECT usename AS user, datname AS database, application_name"
                             " FROM pg_catalog.pg_stat_activity WHERE backend_type IN ('client backend', 'walsender')"
-                            " AND (application_name <> '' OR query !~ '^$|pg_catalog[.]|pg_is_in_recovery')");
+                            " AND (application_name <> '' OR query !~ '^$|pg_catalog[.,]|pg_is_in_recovery')");
     if (!rows) return tl::unexpected(rows.error());
     add_superuser_clients(*rows, clients);
   }

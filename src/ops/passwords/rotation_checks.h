@@ -14,7 +14,7 @@ class RotationChecks {
   [[nodiscard]] const Sight& status() const { return status_; }
   [[nodiscard]] std::vector<std::string> unavailable() const;
 
-  // not_found: the agent runs an older version. denied: it rejects the password.
+  // not_found: the member runs Patroni. denied: it rejects the password.
   Result<std::string> agent_step(const MemberSight& member, const Secret& rest_password);
   Result<void> check_loaded(const std::string& step, const Secret& rest_password);
   // These require that the new passwords are accepted and that the old ones are rejected.

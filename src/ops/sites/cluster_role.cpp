@@ -75,6 +75,7 @@ Outcome<ClusterRoleChange> change_standby_section(ClusterAction& action, const C
   }
   warn_of_abandoned_archive(action, *after);
   progress.phase(fmt::format("{} is the {}", *after->leader, name));
+  if (promote && patched->changed) action.say_if_strict_mode_is_suspended();
   if (!promote && after->leader_sight()->state != "streaming")
     progress.say("It is not streaming at the moment. To check again: " + action.status_command());
   return ClusterRoleChange{patched->changed, *after->leader};

@@ -65,7 +65,7 @@ Outcome<wire::JsonValue> SiteRoleChanger::request() {
   wire::JsonValue waiting;
   waiting.set("result", "wait");
   status_ = action_.look_again();
-  // Agents of earlier versions do not check for a pause. A refusal means that nothing was changed.
+  // A refusal means that nothing was changed.
   if (status_.pause && !may_be_stored_) return refuse_in_pause(action_);
   const MemberSight* leader = status_.leader_sight();
   if (leader == nullptr || !leader->status) return waiting.set("reason", "this site has no reachable leader");
@@ -157,6 +157,7 @@ Outcome<void> SiteRoleChanger::finish(const wire::JsonValue& site) {
   if (!promoted && other != "primary")
     progress_.say("To accept writes on the other site, run there: sudo pgdba cluster promote");
   if (!promoted || !result_.changed) return {};
+  action_.say_if_strict_mode_is_suspended();
   if (options_.force) progress_.say("When the other site is available, run there: sudo pgdba cluster demote");
   progress_.say("Point the applications to this site, and take a backup: each site has its own backups.");
   return {};

@@ -218,7 +218,7 @@ Outcome<void> refuse_during_upgrade(ClusterAction& action) {
   const auto response = action.send(client::best_endpoint(action.before), "POST", std::string(wire::kUpgradePath),
                                     wire::format_json_value(job("state"), JsonStyle::compact), 15s);
   if (!response) return tl::unexpected(response.error());
-  // Patroni and the first releases have no such route, and no upgrades.
+  // Patroni has no such route, and no upgrades.
   const auto record = wire::upgrade_of(wire::parse_json_value(response->body).value_or(nullptr)["result"]["record"]);
   const auto takes_part = [](const MemberSight& member) {
     const std::string situation = member.status && member.status->pgdba ? member.status->pgdba->situation_name : "";

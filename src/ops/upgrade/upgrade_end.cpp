@@ -10,22 +10,13 @@ namespace pgdba::ops {
 
 namespace {
 
-// An agent of an earlier release has neither this job nor those for the passwords.
-bool is_unsupported(const Failure& failure) {
-  return failure.text.ends_with(": unrecognized request") || failure.text.ends_with("has changed; repeat the command");
-}
-
 Outcome<void> rehearse_rollback(UpgradeSession& session, const MemberSight& kept) {
   session.progress().phase(fmt::format("starting PostgreSQL {} on {} as a test", session.record.from, kept.name));
   const auto rehearsed = session.site.run(kept, job("rehearse").set("id", session.record.id));
-  if (rehearsed) {
-    session.add_warnings(*rehearsed);
-    return {};
-  }
-  if (!is_unsupported(rehearsed.error()))
+  if (!rehearsed)
     return give_up(Exit::refused, rehearsed.error().text + "; nothing was changed",
                    "the same command, after correcting the cause");
-  session.progress().warn(kept.name + " runs an older pgdba, which cannot test its data or keep the current passwords");
+  session.add_warnings(*rehearsed);
   return {};
 }
 
@@ -52,7 +43,7 @@ Outcome<void> complete_rollback(UpgradeSession& session) {
   if (const MemberSight* kept = session.status().find(record.kept); kept != nullptr && kept->status) {
     const auto restored = session.site.run(*kept, job("restore_passwords").set("id", record.id));
     if (restored) session.add_warnings(*restored);
-    if (!restored && !is_unsupported(restored.error()))
+    if (!restored)
       done = give_up(Exit::partly,
                      "the cluster is rolled back, but roles may have their earlier passwords: " + restored.error().text,
                      "the same command again");
@@ -101,8 +92,7 @@ Outcome<void> request_rollback(UpgradeSession& session) {
   // A pause can have begun during the rehearsal or the prompt. The kept member would then not be promoted.
   if (session.site.action->look_again(2s).pause)
     return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
-  if (const auto saved = session.site.run(*kept, job("save_passwords").set("id", record.id));
-      !saved && !is_unsupported(saved.error()))
+  if (const auto saved = session.site.run(*kept, job("save_passwords").set("id", record.id)); !saved)
     return tl::unexpected(saved.error());
   return session.request(record.kept, "rollback");
 }

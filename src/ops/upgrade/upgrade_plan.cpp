@@ -111,9 +111,6 @@ Outcome<void> plan_upgrade(UpgradeSession& session) {
       continue;
     }
     session.add_warnings(*checked);
-    if (!checked->boolean("started"))
-      session.add_warning(member.name +
-                          " runs an older pgdba, which cannot start the new version as a test; update it first");
     record.to = static_cast<int>(checked->integer("to"));
     record.members[member.name] = {checked->text("bin_dir"), model::may_be_synchronous(member.status->tags)};
   }

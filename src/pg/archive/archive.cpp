@@ -15,6 +15,7 @@
 #include "os/durable.h"
 #include "pg/archive/archive_gap.h"
 #include "pg/archive/archive_queue.h"
+#include "pg/archive/demoted_wal.h"
 #include "pg/config/member_files.h"
 #include "pg/datadir/control.h"
 #include "pg/server/install.h"
@@ -31,6 +32,7 @@ constexpr std::string_view kLog = "archive";
 constexpr Duration kFirstPause = 1s;
 constexpr Duration kLongestPause = 60s;
 constexpr Duration kOneCommand = 1h;
+constexpr Duration kDemotedWal = 30s;  // for which a demotion waits for its last segment
 constexpr Duration kGapCheck =
     60s;  // after a promotion the old primary, or its agent, has so long at least for its own WAL
 constexpr int kGapSearches = 5;  // if none finds a segment, the archive began after the promotion
@@ -253,6 +255,41 @@ Task<Result<void>> Server::keep_unarchived(NextUse next, BootTime deadline) {
 
 Archiver::Archiver(Server& server) : server_(server), due_(server.loop()) {
   server.on_set_aside = [this] { due_.notify(); };
+}
+
+Task<void> Archiver::archive_demoted_wal() {
+  const std::optional<model::Position> end = demoted_at_;
+  if (!end) co_return;
+  net::Loop& loop = server_.loop();
+  const Layout layout = server_.settings().layout;
+  const std::string mode = (co_await ask_setting(server_, "archive_mode")).value_or("off");
+  const std::string command = (co_await ask_setting(server_, "archive_command")).value_or("");
+  if (mode == "off" || command.empty()) co_return;
+  const auto control = co_await read_control(loop, server_.install(), layout.data_dir, loop.after(5s));
+  if (!control) co_return;  // the start reports it
+  auto name = std::make_shared<std::string>();
+  std::function<Result<void>()> set_aside = [layout, control = *control, end = *end, name]() -> Result<void> {
+    auto last = set_last_segment_aside(layout, control, end);
+    if (!last) return tl::unexpected(last.error());
+    *name = std::move(*last);
+    // The earlier segments must be in the queue as well, so that they are archived first.
+    return name->empty() ? Result<void>() : set_wal_aside(layout, NextUse::read).map([](const auto&) {});
+  };
+  const auto done = co_await server_.on_files(set_aside);
+  due_.notify();
+  if (!done) log::error(kLog, "could not save the last WAL segment of the demotion: {}", done.error().text);
+  if (!done || name->empty() || !server_.inputs().standby_cluster.conn_urls.empty()) co_return;
+  log::info(kLog, "archiving {}, the last segment before the demotion", *name);
+  std::function<Result<bool>()> is_queued = [layout, name]() -> Result<bool> {
+    return std::ranges::count(unarchived(layout), *name) > 0;
+  };
+  for (const BootTime deadline = loop.after(kDemotedWal); loop.now() < deadline && !refused_.contains(*name);) {
+    const auto queued = co_await loop.offload(is_queued);
+    if (!queued.value_or(true)) co_return;
+    co_await loop.sleep_for(20ms);
+  }
+  log::warning(kLog, "{} is not archived yet; do not promote the other cluster before it is", *name);
+  if (standing_.problem.empty()) standing_.problem = "archive_command is slow";
 }
 
 // A command started by an earlier agent may still be running, and two commands would write the same archive file.

@@ -63,6 +63,11 @@ class Archiver {
 
   Task<void> run();  // until canceled; a running command continues, and the next agent waits for it
 
+  // Where the cluster's WAL ends, while it is in the standby term of a demotion (demoted_wal.h).
+  void set_demoted_at(std::optional<model::Position> end) { demoted_at_ = end; }
+  // Before a start as a standby. Without a remote host, it waits a limited time until the segment is archived.
+  Task<void> archive_demoted_wal();
+
   struct Standing {
     int waiting = 0;
     std::string problem;  // of the last command that failed
@@ -80,6 +85,7 @@ class Archiver {
   Server& server_;
   net::Event due_;
   Standing standing_;
+  std::optional<model::Position> demoted_at_;
   std::set<std::string> refused_;  // tried after the others
 };
 

@@ -52,7 +52,7 @@ bool change_archive_status(const Layout& layout, const std::string& name, std::s
 
 }  // namespace
 
-ArchiveQueue limit_archive_queue(const Layout& layout, uint64_t limit_bytes) {
+ArchiveQueue limit_archive_queue(const Layout& layout, uint64_t limit_bytes, bool enforce) {
   std::vector<std::string> queued = files_with_status(layout, ".ready");
   ArchiveQueue out;
   if (!queued.empty()) out.oldest = queued.front();
@@ -63,7 +63,8 @@ ArchiveQueue limit_archive_queue(const Layout& layout, uint64_t limit_bytes) {
   if (error || segment_size == 0) return out;
   // One segment is always allowed, or none would get the chance to be archived.
   const uint64_t allowed = std::max<uint64_t>(1, limit_bytes / segment_size);
-  for (size_t i = 0; queued.size() - i > allowed; ++i) {
+  out.over_limit = queued.size() > allowed;
+  for (size_t i = 0; enforce && queued.size() - i > allowed; ++i) {
     if (change_archive_status(layout, queued[i], ".ready", ".done")) out.discarded.push_back(queued[i]);
   }
   return out;

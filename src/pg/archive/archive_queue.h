@@ -15,13 +15,18 @@
 
 namespace pgdba::pg {
 
+// Returns no row unless the last attempt of archive_command failed.
+inline constexpr const char* kFailingSegmentQuery =
+    "SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')";
+
 struct ArchiveQueue {
   std::string oldest;                  // the first queued file by name; empty if there is none
   std::vector<std::string> discarded;  // the oldest first
+  bool over_limit = false;             // before any segment was discarded
 };
-// Marks the oldest segments as archived until the rest fit into `limit_bytes`. This does not depend on
+// With `enforce`, marks the oldest segments as archived until the rest fit into `limit_bytes`. This does not depend on
 // archive_command, so it also works while the command hangs or keeps failing for a history file.
-ArchiveQueue limit_archive_queue(const Layout& layout, uint64_t limit_bytes);
+ArchiveQueue limit_archive_queue(const Layout& layout, uint64_t limit_bytes, bool enforce);
 
 // Marks a .partial file as archived. If another member was promoted in the same segment, the archive has a different
 // file of that name, and the failure would block all later WAL. No restore reads such a file.

@@ -13,8 +13,9 @@
 
 namespace pgdba::pg {
 
-// Whether all that follows `replayed` in the file is a record that continues in the next segment.
-static bool ends_in_split_record(const std::string& path, const model::Position& replayed, uint64_t segment_size) {
+// Whether the file has nothing to replay after `replayed`: it ends with the shutdown checkpoint of a demotion there, or
+// with a record that continues in the next segment.
+static bool is_fully_replayed(const std::string& path, const model::Position& replayed, uint64_t segment_size) {
   bool needs_next = false;
   WalReader reader(segment_size, [&](uint32_t, uint64_t segment) {
     needs_next = segment != replayed.lsn.bytes / segment_size;
@@ -22,10 +23,12 @@ static bool ends_in_split_record(const std::string& path, const model::Position&
   });
   reader.use(replayed.timeline);
   if (!reader.seek_page(replayed.lsn.bytes)) return needs_next;
+  bool shut_down = false;
   while (reader.step()) {
     if (reader.end() > replayed.lsn.bytes) return false;
+    shut_down = reader.end() == replayed.lsn.bytes && reader.is_shutdown_checkpoint();
   }
-  return needs_next;
+  return needs_next || shut_down;
 }
 
 Task<Result<std::string>> find_unreplayed_wal(Server& server, model::Position replayed, uint64_t segment_size) {
@@ -52,7 +55,7 @@ Task<Result<std::string>> find_unreplayed_wal(Server& server, model::Position re
     const bool partly_replayed = current != next && name == names.front();
     const bool found = ran && ran->status.success() && os::target_exists(copy) &&
                        !(name.ends_with(".history") && is_history_stub(copy)) &&
-                       !(partly_replayed && ends_in_split_record(copy, replayed, segment_size));
+                       !(partly_replayed && is_fully_replayed(copy, replayed, segment_size));
     ::unlink(copy.c_str());
     if (!ran) co_return tl::unexpected(ran.error());
     if (found) co_return name;

@@ -22,6 +22,7 @@
 #include "wire/backup_plan.h"
 #include "wire/json_value.h"
 #include "wire/site_json.h"
+#include "wire/strict_default.h"
 
 namespace pgdba::pg {
 
@@ -68,7 +69,8 @@ Result<void> rewrite_dynamic_config(const Separation& separation) {
   auto config = os::read_data_file(path).and_then(wire::parse_json_value);
   if (!config) config = wire::parse_json_value(separation.default_config);
   if (!config) return tl::unexpected(config.error());
-  return os::write_durably(path, wire::format_json_value(without_inherited_settings(*config), JsonStyle::compact));
+  const std::string text = wire::format_json_value(without_inherited_settings(*config), JsonStyle::compact);
+  return os::write_durably(path, wire::suspend_strict_default(text));
 }
 
 Result<void> remove_archive_parameters(const Layout& layout) {

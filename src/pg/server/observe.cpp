@@ -8,6 +8,7 @@
 #include "base/postgres_versions.h"
 #include "net/log.h"
 #include "os/durable.h"
+#include "pg/archive/archive_queue.h"
 #include "pg/config/start_settings.h"
 #include "pg/conninfo.h"
 #include "pg/server/answers.h"
@@ -343,8 +344,7 @@ Task<void> Observer::Impl::ask_rare_things(const std::string& generation, bool i
   learned.redo_lsn = redo->lsn(0, "redo_lsn").value_or(Lsn{});
   not_archived.clear();
   if (!in_recovery) {
-    auto failed = co_await db->query("SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')",
-                                     {}, deadline);
+    auto failed = co_await db->query(kFailingSegmentQuery, {}, deadline);
     if (failed && !failed->empty()) not_archived = failed->text(0, "last_failed_wal").value_or("");
   }
 }

@@ -174,6 +174,15 @@ std::optional<std::string_view> WalReader::restore_point() const {
   return data.substr(0, data.find('\0'));
 }
 
+std::optional<std::string_view> WalReader::created_tablespace() const {
+  constexpr uint8_t kRmTablespace = 5, kTablespaceCreate = 0x00;
+  if (record_[17] != kRmTablespace || (record_[16] & ~kInfoMask) != kTablespaceCreate) return std::nullopt;
+  std::string_view data = main_data(record_);
+  if (data.size() < sizeof(uint32_t)) return std::nullopt;
+  data.remove_prefix(sizeof(uint32_t));  // xl_tblspc_create_rec.ts_id
+  return data.substr(0, data.find('\0'));
+}
+
 uint64_t WalReader::header_length(uint64_t page_start) const {
   return page_start % size_ == 0 ? kLongHeader : kShortHeader;
 }

@@ -44,6 +44,7 @@ class WalReader {
   [[nodiscard]] std::optional<uint64_t> checkpoint_next_xid() const;
   [[nodiscard]] std::optional<WallTime> transaction_time() const;  // of a commit, an abort or PREPARE TRANSACTION
   [[nodiscard]] std::optional<std::string_view> restore_point() const;
+  [[nodiscard]] std::optional<std::string_view> created_tablespace() const;  // its location; empty: in pg_tblspc
 
   [[nodiscard]] uint64_t end() const { return end_; }  // of the last valid record; for a switch, of its segment
   [[nodiscard]] uint64_t records() const { return records_; }

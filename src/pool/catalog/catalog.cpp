@@ -22,9 +22,24 @@ bool Catalog::predates(const Reach& reach, int64_t time) const {
          });
 }
 
-void Catalog::confirm(int64_t sent_at, uint64_t ddl) {
-  confirmed_at_ = sent_at;
-  seen_ddl_ = ddl;
+void Catalog::confirm(DdlCounts ddl, int64_t expires_at) {
+  validity_ = {expires_at, ddl};
+  if (!needs_survey()) survey_validity_ = validity_;
+  interim_ = nullptr;
+}
+
+void Catalog::replace_survey(Survey survey) {
+  survey_ = std::move(survey);
+  survey_generation_ = generation_;
+}
+
+std::shared_ptr<Definitions> Catalog::interim_definitions(int64_t now) {
+  const DdlCounts ddl = ddl_counts();
+  if (!interim_ || now >= interim_validity_.expires_at || interim_validity_.ddl.code != ddl.code) {
+    interim_ = std::make_shared<Definitions>();
+    interim_validity_ = {now + kLifetime, ddl};
+  }
+  return interim_;
 }
 
 void Catalog::replace_versions(Versions versions, int64_t now) {
@@ -45,6 +60,7 @@ void Catalog::replace_versions(Versions versions, int64_t now) {
     }
   }
   versions_ = std::move(versions);
+  caches_sequences_ = versions_.of(version_key(kCachedSequences, Use::read)) != 0;
   ++generation_;
   forget(changed);
 }
@@ -70,13 +86,11 @@ void Catalog::forget(const std::vector<VersionKey>& changed) {
 }
 
 void Catalog::add(Definitions definitions) {
-  if (definitions_.size() > kMostDefinitions) forget_definitions();
+  if (definitions_.size() > kMostDefinitions) {
+    definitions_.clear();
+    summaries_.clear();
+  }
   definitions_.merge(definitions);
-}
-
-void Catalog::forget_definitions() {
-  definitions_.clear();
-  summaries_.clear();
 }
 
 const SummaryRef* Catalog::summary_of(const Reference& reference) {

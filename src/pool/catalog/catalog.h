@@ -1,13 +1,14 @@
 // What one worker knows about the definitions in one database (docs/design/function-calls.md).
 //
-// Invariant: the definitions and summaries are those of versions(), or newer. They are current only for one second
-// after the server has confirmed these versions, and not after DDL has passed through this pooler.
+// Invariant: the definitions and summaries are those of versions(), or newer. They and the survey are current only for
+// a short time after the server has confirmed these versions, and not after DDL has passed through this pooler.
 #pragma once
 
 #include <atomic>
 #include <chrono>
 #include <limits>
 #include <memory>
+#include <optional>
 
 #include "pool/catalog/definitions.h"
 
@@ -25,31 +26,61 @@ inline VersionKey summary_key(const Reference& reference) {
                                                                                        : 2U);
 }
 
+struct DatabaseFacts {
+  bool caches_sequences = false;         // a sequence has CACHE above 1; false while that is not known
+  bool immutable_reads_session = false;  // an IMMUTABLE function can read a setting or the role; true while not known
+};
+
+// What the definitions of a whole database can do.
+struct Survey {
+  Behavior unnamed;  // of kUnnamedCalls
+  bool immutable_reads_session = true;
+
+  [[nodiscard]] bool needs_texts() const { return unnamed.may_leave_state() || unnamed.may_change_parsing(); }
+};
+
+// The transactions with DDL that have passed through any worker, and those of them with Ddl::code.
+struct DdlCounts {
+  uint64_t all = 0, code = 0;
+};
+
 class Catalog {
  public:
   // Times are in microseconds.
   static constexpr int64_t kNever = std::numeric_limits<int64_t>::max(), kLifetime = 1'000'000;
 
-  // `ddl_count` counts the transactions with DDL that have passed through any worker.
-  explicit Catalog(const std::atomic<uint64_t>& ddl_count) : ddl_count_(ddl_count) {}
+  Catalog(const std::atomic<uint64_t>& all_ddl, const std::atomic<uint64_t>& code_ddl)
+      : all_ddl_(all_ddl), code_ddl_(code_ddl) {}
 
-  [[nodiscard]] uint64_t ddl_count() const { return ddl_count_.load(std::memory_order_acquire); }
-  [[nodiscard]] bool known() const { return generation_ != 0; }
-  [[nodiscard]] bool has_seen_all_ddl() const { return seen_ddl_ == ddl_count(); }
-  [[nodiscard]] bool is_current(int64_t now) const {
-    return known() && now < confirmed_at_ + kLifetime && has_seen_all_ddl();
+  [[nodiscard]] DdlCounts ddl_counts() const {
+    return {all_ddl_.load(std::memory_order_acquire), code_ddl_.load(std::memory_order_acquire)};
   }
-  [[nodiscard]] int64_t confirmed_at() const { return confirmed_at_; }
+  [[nodiscard]] bool known() const { return generation_ != 0; }
+  // No client should wait for its versions.
+  [[nodiscard]] bool is_large() const { return versions_.by_key.size() > kLarge; }
+  [[nodiscard]] bool has_seen_all_ddl() const { return validity_.ddl.all == ddl_counts().all; }
+  // It may lack new tables, but nothing that calls a function.
+  [[nodiscard]] bool knows_code(int64_t now) const { return holds(validity_, now); }
+  [[nodiscard]] bool is_current(int64_t now) const { return knows_code(now) && has_seen_all_ddl(); }
+  // Null: it is not current.
+  [[nodiscard]] const Survey* survey(int64_t now) const { return holds(survey_validity_, now) ? &survey_ : nullptr; }
+  [[nodiscard]] const Survey& last_survey() const { return survey_; }
+  [[nodiscard]] bool needs_survey() const { return survey_generation_ != generation_; }
+  [[nodiscard]] DatabaseFacts facts(int64_t now) const {
+    return {caches_sequences_, survey(now) == nullptr || survey_.immutable_reads_session};
+  }
   [[nodiscard]] uint64_t generation() const { return generation_; }  // grows when the versions change
   [[nodiscard]] const Versions& versions() const { return versions_; }
   // True if these keys had their versions at that time already, and no table of their names has been replaced since.
   [[nodiscard]] bool predates(const Reach& reach, int64_t time) const;
 
-  // The result of a query that was sent at `sent_at`, when ddl_count() was `ddl`.
-  void confirm(int64_t sent_at, uint64_t ddl);
+  // The result of a query that was sent when ddl_counts() was `ddl`.
+  void confirm(DdlCounts ddl, int64_t expires_at);
   void replace_versions(Versions versions, int64_t now);
+  void replace_survey(Survey survey);  // current from the next confirm() on
   void add(Definitions definitions);
-  void forget_definitions();
+  // Without knows_code(), session checks share these definitions, which belong to no versions.
+  std::shared_ptr<Definitions> interim_definitions(int64_t now);
 
   // Null: some definitions are missing.
   const SummaryRef* summary_of(const Reference& reference);
@@ -59,19 +90,35 @@ class Catalog {
 
   // The state of CatalogReader.
   struct Schedule {
-    int64_t due_at = kNever;
-    int64_t needed_until = 0;  // calls are expected
-    int64_t cost = 0;          // how long the query for the versions takes
+    int64_t due_at = 0;
+    int64_t rests_until = 0;   // also after DDL
+    int64_t needed_until = 0;  // transactions are expected
+    int64_t began_at = 0;      // of the last reading
+    int64_t cost = 0;          // how long it takes to confirm the versions
     int64_t stamp = 0;         // of the versions
-    int running = 0;
+    bool running = false;
   } schedule;
 
  private:
+  static constexpr size_t kLarge = 5000;
+
+  struct Validity {
+    int64_t expires_at = std::numeric_limits<int64_t>::min();
+    DdlCounts ddl;
+  };
+
+  // It does not expire while it is being renewed.
+  [[nodiscard]] bool holds(const Validity& validity, int64_t now) const {
+    return (schedule.running ? schedule.began_at : now) < validity.expires_at && validity.ddl.code == ddl_counts().code;
+  }
   void forget(const std::vector<VersionKey>& changed);
 
-  const std::atomic<uint64_t>& ddl_count_;
-  uint64_t seen_ddl_ = 0, generation_ = 0;
-  int64_t confirmed_at_ = 0;
+  const std::atomic<uint64_t>&all_ddl_, &code_ddl_;
+  uint64_t generation_ = 0, survey_generation_ = 0;
+  Validity validity_, survey_validity_, interim_validity_;
+  Survey survey_;
+  bool caches_sequences_ = false;
+  std::shared_ptr<Definitions> interim_;
   Versions versions_;
   int64_t unchanged_since_ = 0;  // for keys that are not in changed_at_
   std::unordered_map<VersionKey, int64_t> changed_at_;

@@ -6,6 +6,7 @@
 
 #include "base/text.h"
 #include "pool/session/parameters.h"
+#include "pool/sql/builtin_functions.h"
 #include "pool/sql/parser_dependence.h"
 #include "wire/pg_parse.h"
 
@@ -51,6 +52,8 @@ UNION ALL SELECT c.relname,h.relkind='r' AND NOT h.relhassubclass,e.xmin,inhreli
  JOIN pg_class c ON c.oid=inhparent JOIN pg_class h ON h.oid=inhrelid AND h.relkind IN('r','p','f') AND h.relpersistence<>'t'
 UNION ALL SELECT relname,true,t.xmin,partrelid,partexprs,NULL,0,0,0 FROM pg_partitioned_table t JOIN pg_inherits ON inhparent=partrelid
  JOIN pg_class c ON c.oid=inhrelid WHERE partexprs IS NOT NULL
+UNION ALL SELECT ' cache',false,'0',seqrelid,NULL,NULL,0,0,0 FROM pg_sequence
+ WHERE seqcache>1 AND(SELECT relpersistence<>'t' FROM pg_class WHERE oid=seqrelid)
 UNION ALL SELECT proname,false,xmin,oid,proargdefaults,NULL,0,0,0 FROM pg_proc WHERE oid>=16384
 UNION ALL SELECT typname,w,t.xmin,t.oid,CASE WHEN w THEN typdefaultbin END,NULL,0,0,typbasetype
  FROM pg_type t,(VALUES(true),(false))v(w) WHERE t.oid>=16384 AND typtype IN('d','e','r') AND(w OR typtype<>'e')
@@ -89,7 +92,8 @@ FROM v WHERE(SELECT t IS DISTINCT FROM {known} FROM s)GROUP BY n,w)sql";
 //   p: it calls the function of this name;  r: it uses this relation, type or operator;  f: it is a foreign table;
 //   b: it is a built-in function that is volatile or runs a query;  s, g, o: a body in SQL, PL/pgSQL or another
 //   language; c: a compiled function, with its volatility and its extension.
-//   d: it is a view of pg_settings.
+//   d: it is a view of pg_settings;  u: it reads a setting or the role;  z: a function's SET clause has this setting;
+//   k, a: a constant as decimal bytes, or the arguments of a trigger, which may name a custom parameter.
 // 2618 and 3256 are pg_rewrite and pg_policy. PostGIS's casts, and its functions that are not volatile, count as
 // compiled. An "internal" function that shares its code with a built-in one that is not volatile counts as part of
 // PostgreSQL.
@@ -113,7 +117,8 @@ e(n,w,k,i)AS MATERIALIZED(
  UNION SELECT typname,false,'y',rngsubtype FROM pg_type t JOIN pg_range ON rngtypid=t.oid WHERE typname=ANY({names})
  UNION SELECT n,false,'y',substr(n,2)::oid FROM unnest({names})n WHERE n~'^ [0-9]+$')
 SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),w,k,encode(convert_to(t,'SQL_ASCII'),'hex')FROM(
- SELECT n,w,'p' k,(SELECT proname::text FROM pg_proc WHERE oid=i AND(i>=16384 OR provolatile='v' OR proname~'_to_xml'))t
+ SELECT n,w,'p' k,(SELECT proname::text FROM pg_proc WHERE oid=i AND(i>=16384 OR provolatile='v' OR
+  proname~'_to_xml|^current_s|_user$|has_|^row_sec|^pg_show_all|^to_reg|_is_visible$'))t
   FROM e WHERE k='p'
  UNION ALL SELECT n,w,'r',(SELECT relname::text FROM pg_class WHERE oid=i)FROM e WHERE k='r' AND i>=16384
  UNION ALL SELECT n,w,'r',(SELECT COALESCE((SELECT typname FROM pg_type WHERE oid=t.typelem),typname)::text FROM pg_type t WHERE oid=i)
@@ -121,6 +126,14 @@ SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),w,k,encode(convert_to(t,'SQL_ASCI
  UNION ALL SELECT n,w,'r',(SELECT oprname::text FROM pg_operator WHERE oid=m[1]::oid AND oid>=16384)
   FROM d,regexp_matches(concat(a,b),':opno ([0-9]{{5,}})','g')m
  UNION ALL SELECT n,true,'d','' FROM e WHERE k='r' AND i='pg_settings'::regclass
+ UNION ALL SELECT n,w,'u','' FROM e WHERE k='r' AND i='pg_settings'::regclass
+ UNION ALL SELECT n,w,'u','' FROM d WHERE concat(a,b)~'SQLVALUEFUNCTION'
+ UNION ALL SELECT n,w,'k',m[1] FROM d,regexp_matches(concat(a,b),':constvalue [0-9]{{1,3}} [[]([-0-9 ]*)','g')m
+  WHERE strpos(m[1],' 46 ')>0
+ UNION ALL SELECT relname,true,'a',replace(encode(tgargs,'escape'),chr(92)||'000',',')FROM pg_class c JOIN pg_trigger ON tgrelid=c.oid
+  WHERE relname=ANY({names})AND tgnargs>0
+ UNION ALL SELECT proname,NULL,'z',split_part(s,'=',1)FROM f,unnest(proconfig)s WHERE NOT c
+ {external}
  UNION ALL SELECT relname,false,'f','' FROM pg_class WHERE relname=ANY({names})AND relkind='f'
  UNION ALL SELECT proname,u,'b','' FROM f WHERE oid<16384 AND(provolatile='v' OR proname~'_to_xml')
  UNION ALL SELECT proname,u,CASE WHEN proconfig::text~'standard_conforming_strings' THEN 'o' ELSE CASE(SELECT lanname FROM
@@ -131,14 +144,63 @@ SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),w,k,encode(convert_to(t,'SQL_ASCI
   b.provolatile<>'v')THEN 'pg_catalog' ELSE x END FROM f WHERE c
 )z WHERE t IS NOT NULL)sql";
 
+// The rows of kExternalObjects. No statement can call a function that takes or returns the type "internal", 2281.
+constexpr std::string_view kExternal = R"sql(
+UNION ALL SELECT ' external',false,'f','' WHERE EXISTS(SELECT FROM pg_foreign_table)OR EXISTS(SELECT FROM pg_proc
+ WHERE oid>=16384 AND prolang>14 AND prolang NOT IN(SELECT oid FROM pg_language WHERE lanname='plpgsql'))
+UNION ALL SELECT DISTINCT ' external'::name,false,'c','v'||COALESCE((SELECT extname FROM pg_depend JOIN pg_extension x
+ ON x.oid=refobjid WHERE classid=1255 AND objid=p.oid AND deptype='e'),'')FROM pg_proc p
+ WHERE oid>=16384 AND prolang=13 AND provolatile='v' AND 2281<>ALL(proargtypes::oid[]||prorettype))sql";
+
+// Rows as above. SQL text does not show the call of a function on which one of these catalogs depends: pg_rewrite,
+// pg_policy, pg_trigger, pg_attrdef, pg_constraint, pg_class, pg_type, pg_operator, pg_cast, pg_amproc and
+// pg_event_trigger. Nor does it show one that has a built-in name, or that can be written as a column of a row.
+// PostgreSQL records no dependency on a built-in function.
+constexpr std::string_view kSurvey = R"sql(
+SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),false,'p',encode(convert_to(proname,'SQL_ASCII'),'hex')FROM(
+ SELECT ' unnamed' n,proname FROM pg_proc p WHERE oid>=16384 AND(oid IN(SELECT refobjid FROM pg_depend WHERE refclassid=1255
+  AND classid IN(2618,3256,2620,2604,2606,1259,1247,2617,2605,2603,3466))
+  OR EXISTS(SELECT FROM pg_proc b WHERE b.proname=p.proname AND b.oid<16384)
+  OR prolang>13 AND pronargs-pronargdefaults<=1 AND(SELECT typtype='c' FROM pg_type WHERE oid=proargtypes[0]))
+ UNION SELECT ' unnamed',proname FROM pg_proc WHERE oid<16384 AND(provolatile='v' OR proname~'_to_xml')AND oid=ANY(ARRAY(
+  SELECT DISTINCT m[1]::oid FROM {objects},regexp_matches(concat(a,b),':funcid ([0-9]+)','g')m WHERE a IS NOT NULL OR b IS NOT NULL))
+ UNION SELECT ' immutable',proname FROM pg_proc WHERE oid>=16384 AND provolatile='i' AND prokind='f')z)sql";
+
 // Their compiled functions neither write nor change the session, with the exceptions below.
 bool is_harmless_extension(std::string_view name) {
   static constexpr std::string_view kNames[] = {
       "pg_catalog",     "btree_gin", "btree_gist", "citext",    "cube",    "earthdistance",
       "fuzzystrmatch",  "h3",        "hstore",     "intarray",  "isn",     "ltree",
       "moddatetime",    "pg_trgm",   "pg_uuidv7",  "pgcrypto",  "postgis", "postgis_raster",
-      "postgis_sfcgal", "seg",       "unaccent",   "uuid-ossp", "vector"};
+      "postgis_sfcgal", "seg",       "unaccent",   "uuid-ossp", "vector",  "pg_stat_statements"};
   return std::ranges::find(kNames, name) != std::end(kNames);
+}
+
+// Their functions have no effect outside the transaction that matters if it is repeated.
+bool is_local_extension(std::string_view name) {
+  return sql::equals_any_word(
+      name, {"amcheck",       "autoinc",        "file_fdw",        "insert_username", "lo",
+             "pageinspect",   "pg_buffercache", "pg_freespacemap", "pg_prewarm",      "pg_visibility",
+             "pg_walinspect", "pgaudit",        "pgrowlocks",      "pgstattuple",     "postgis_topology",
+             "postgres_fdw",  "refint",         "sslinfo",         "tablefunc",       "tcn",
+             "xml2"});
+}
+
+void add_parameter(Behavior& behavior, std::string_view text) {
+  Traces found;
+  found.guess_within(text);
+  behavior.add({.settings = {}, .parameters = std::move(found.guesses)});
+}
+
+// The value follows a header of four bytes.
+std::string text_of_constant(std::string_view decimal_bytes) {
+  constexpr size_t kHeader = 4;
+  std::string bytes;
+  sql::Lexer lexer(decimal_bytes);
+  for (sql::Token token = lexer.next(); !token.is_end(); token = lexer.next()) {
+    if (!token.is('-')) bytes += static_cast<char>(parse_int(token.text).value_or(0));
+  }
+  return bytes.erase(0, kHeader);
 }
 
 bool changes_session(std::string_view function) {
@@ -154,6 +216,7 @@ void read_compiled(Definition& definition, Behavior& behavior, const std::string
     return;
   const bool runs_queries = extension == "tablefunc" || extension == "xml2";
   (is_volatile || runs_queries ? behavior.dynamic : behavior.unverifiable) = true;
+  if (is_volatile && !is_harmless_extension(extension) && !is_local_extension(extension)) behavior.external = true;
 }
 
 std::string complete_query(const ServerTraits& server, std::string sql) {
@@ -180,6 +243,14 @@ CatalogQuery CatalogQuery::for_versions(const ServerTraits& server, std::optiona
   return query;
 }
 
+CatalogQuery CatalogQuery::for_survey(const ServerTraits& server) {
+  CatalogQuery query;
+  query.utf8_ = server.utf8;
+  for (const std::string_view name : {kUnnamedCalls, kImmutableCalls}) query.definitions.try_emplace(std::string(name));
+  query.sql_ = complete_query(server, fmt::format(kSurvey, fmt::arg("objects", kObjects)));
+  return query;
+}
+
 CatalogQuery CatalogQuery::for_definitions(const ServerTraits& server, const std::vector<std::string>& names) {
   constexpr size_t kMostNames = 500;
   CatalogQuery query;
@@ -190,9 +261,10 @@ CatalogQuery CatalogQuery::for_definitions(const ServerTraits& server, const std
     list += (list.empty() ? "" : ",") + string_literal(names[i]);
   }
   const char* sql_body = server.has_sql_function_bodies ? "pg_get_function_sqlbody(oid)" : "NULL";
-  query.sql_ =
-      complete_query(server, fmt::format(kDefinitions, fmt::arg("objects", kObjects), fmt::arg("sql_body", sql_body),
-                                         fmt::arg("names", "ARRAY[" + list + "]::name[]")));
+  const std::string_view external = query.definitions.contains(std::string(kExternalObjects)) ? kExternal : "";
+  query.sql_ = complete_query(
+      server, fmt::format(kDefinitions, fmt::arg("external", external), fmt::arg("objects", kObjects),
+                          fmt::arg("sql_body", sql_body), fmt::arg("names", "ARRAY[" + list + "]::name[]")));
   return query;
 }
 
@@ -236,7 +308,9 @@ void CatalogQuery::read_definition(const std::string& name, std::optional<Use> u
   Source& source = !use || is_function ? definition.call : use == Use::write ? definition.write : definition.read;
   switch (kind) {
     case 'p':
-      if (text == "set_config") source.behavior.add(behavior_of_builtin(text));
+      if (text == "set_config" || (classify_word(text) & word_class::creates_slot) != 0)
+        source.behavior.add(behavior_of_builtin(text, Arguments::unknown));
+      source.behavior.reads_session = source.behavior.reads_session || reads_setting_or_role(text);
       source.references.push_back({text, Use::read, Call::certain});
       return;
     case 'r':
@@ -244,15 +318,16 @@ void CatalogQuery::read_definition(const std::string& name, std::optional<Use> u
       if (use) definition.write.references.push_back({text, Use::write});
       return;
     case 'd': source.behavior.dynamic = true; return;
-    case 'f': source.behavior.unverifiable = true; return;
-    case 'b':
-      if (name != "set_config") source.behavior.add(behavior_of_builtin(name));  // its arguments decide
-      return;
+    case 'u': source.behavior.reads_session = true; return;
+    case 'z': source.behavior.kinds |= parser_kinds(lower(text)); return;
+    case 'k': return add_parameter(source.behavior, text_of_constant(text));
+    case 'a': return add_parameter(source.behavior, '{' + text);
+    case 'f': source.behavior.unverifiable = source.behavior.external = true; return;
+    case 'b': return source.behavior.add(behavior_of_builtin(name, Arguments::examined));
     case 'c': return read_compiled(definition, source.behavior, name, text);
     default: break;
   }
-  definition.has_other_function = source.behavior.caches_plans = true;
-  if (kind == 'o' || body_depends_on_settings(text)) source.behavior.caches_constants = true;
+  definition.has_other_function = source.behavior.has_body = true;
   read_source(source, text, kind == 's' ? Language::sql : kind == 'g' ? Language::plpgsql : Language::other, utf8_);
 }
 

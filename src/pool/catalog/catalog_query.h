@@ -1,4 +1,4 @@
-// The queries that read PostgreSQL's catalogs: a stamp, the versions of all names, and the definitions of some.
+// The queries that read PostgreSQL's catalogs: a stamp, the versions of all names, and some definitions.
 //
 // Invariants: versions and definitions derive from one list of catalog rows, so a change to a definition changes its
 // version. They change nothing, wait for no lock for long, and do not depend on the settings of the session. Temporary
@@ -31,6 +31,8 @@ class CatalogQuery {
   static CatalogQuery for_stamp(const ServerTraits& server);
   // With the stamp. The single versions are returned only if their total differs from `known_total`.
   static CatalogQuery for_versions(const ServerTraits& server, std::optional<int64_t> known_total);
+  // The definitions of kUnnamedCalls and kImmutableCalls.
+  static CatalogQuery for_survey(const ServerTraits& server);
   // Of the first few hundred names.
   static CatalogQuery for_definitions(const ServerTraits& server, const std::vector<std::string>& names);
 

@@ -5,7 +5,6 @@
 
 #include "pool/closer.h"
 #include "pool/recovery/commit_guard.h"
-#include "pool/registry.h"
 #include "pool/relay/internal_queries.h"
 #include "pool/relay/relay_text.h"
 #include "pool/servers/assignment.h"
@@ -16,27 +15,37 @@ namespace pgdba::pool {
 
 namespace {
 
-constexpr TimePoint kPollInterval = Catalog::kLifetime / 2, kCallsExpected = 30'000'000;
-constexpr TimePoint kSlowestPoll = 100'000;  // a larger catalog cannot be kept current
+constexpr TimePoint kPollInterval = Catalog::kLifetime / 2, kUseExpected = 30'000'000;
 constexpr int kMostCatalogQueries = 64;
-constexpr std::string_view kRedefined = "a function that it has called may have been redefined";
 
-bool is_too_large(const Catalog& catalog) {
-  return catalog.schedule.cost > kSlowestPoll;
+// Polls take at most 4 % of one connection's time.
+TimePoint poll_interval(const Catalog& catalog) {
+  return std::max(kPollInterval, 25 * catalog.schedule.cost);
 }
 
-// At least `least` after the last query, and so late that such queries take no more than this part of the time.
-TimePoint poll_time(const Catalog& catalog, TimePoint least, TimePoint part) {
-  return catalog.known() ? catalog.confirmed_at() + std::max(least, part * catalog.schedule.cost) : 0;
+bool is_firmly_reserved(const Server& server, TimePoint now) {
+  return server.left.firmly_reserved && now < server.left.reserved_until;
 }
 
-bool holds(VersionKey key, const UncheckedCalls::Call& call, const Versions& versions) {
-  return call.summary ? call.summary->holds_for(versions)
-                      : versions.of(key & ~VersionKey{6}) == 0 && versions.of(read_key(key)) == 0;
+std::string code_counter(const std::string& database) {
+  return database + '\0';
 }
 
-void schedule_poll(Catalog& catalog, TimePoint time) {
-  catalog.schedule.due_at = std::min(catalog.schedule.due_at, time);
+Reach reach_of_wanted(const CatalogReading& reading) {
+  return reading.interim ? reach_of(reading.wanted, *reading.interim, kUnknownVersions)
+                         : reading.catalog->reach(reading.wanted);
+}
+
+Survey survey_of(const CatalogReading& reading) {
+  const auto behavior_of = [&](std::string_view name) {
+    const Source& source = reading.roots.at(std::string(name)).read;
+    Reach reach = reading.catalog->reach(source.references);
+    reach.behavior.add(source.behavior);
+    reach.behavior.dynamic = reach.behavior.dynamic || !reach.missing.empty();
+    return std::move(reach.behavior);
+  };
+  const Behavior immutable = behavior_of(kImmutableCalls);
+  return {behavior_of(kUnnamedCalls), immutable.reads_session || immutable.dynamic || immutable.unverifiable};
 }
 
 }  // namespace
@@ -47,151 +56,173 @@ Catalog& CatalogReader::attach(Server& server) {
   std::weak_ptr<Catalog>& known =
       catalogs_[{database.route == Route::primary ? "" : server.address, database.server_name}];
   server.catalog = known.lock();
-  if (!server.catalog) known = server.catalog = std::make_shared<Catalog>(ledger_.ddl_count(database.server_name));
+  if (!server.catalog)
+    known = server.catalog = std::make_shared<Catalog>(ledger_.ddl_count(database.server_name),
+                                                       ledger_.ddl_count(code_counter(database.server_name)));
   server.pool->catalog.last = server.catalog;
   return *server.catalog;
 }
 
-bool CatalogReader::is_readable(Server& server) {
-  return now() >= server.pool->catalog.unreadable_until && !is_too_large(catalog_of(server));
+void CatalogReader::note_ddl(const Server& server, Ddl ddl) const {
+  const std::string& database = server.pool->database->server_name;
+  if (ddl == Ddl::code) ledger_.ddl_count(code_counter(database)).fetch_add(1, std::memory_order_release);
+  if (ddl != Ddl::none) ledger_.ddl_count(database).fetch_add(1, std::memory_order_release);
 }
 
-void CatalogReader::expect_calls(Server& server) {
-  Catalog& catalog = catalog_of(server);
+void CatalogReader::assigned(Server& server) {
+  server.left.texts.recorded = server.pool->catalog.has_calls;
+  server.left.calls.skipped = false;
+  if (!surveys(*server.pool)) return;
+  expect_use(server);
+  const Survey* survey = server.catalog->survey(now());
+  if (survey == nullptr || survey->needs_texts()) server.left.texts.recorded = true;
+}
+
+void CatalogReader::expect_use(Server& server) {
   server.pool->catalog.polls = true;
-  catalog.schedule.needed_until = now() + kCallsExpected;
-  if (!is_too_large(catalog)) schedule_poll(catalog, catalog.confirmed_at() + kPollInterval);
+  catalog_of(server).schedule.needed_until = now() + kUseExpected;
 }
 
-void CatalogReader::note_unchecked(Server& server, VersionKey key, const SummaryRef* summary) {
-  constexpr size_t kMostCalls = 20'000;
-  UncheckedCalls& unchecked = server.left.unchecked;
-  const auto [entry, added] = unchecked.calls.try_emplace(key);
-  UncheckedCalls::Call& call = entry->second;
-  call.ended_before.reset();
-  call.transaction = unchecked.transaction;
-  if (added && unchecked.calls.size() > kMostCalls) distrust(server, "it has too many unconfirmed calls");
-  if (summary == nullptr || call.summary == *summary) return;
-  if (!added && !holds(key, call, server.catalog->versions())) distrust(server, kRedefined);
-  call.summary = *summary;
+TimePoint CatalogReader::due_time(Server& server) {
+  const Catalog& catalog = catalog_of(server);
+  const Catalog::Schedule& schedule = catalog.schedule;
+  if (schedule.running || now() >= schedule.needed_until || !is_readable(server) || !may_assign(*server.pool))
+    return Catalog::kNever;
+  return catalog.has_seen_all_ddl() ? schedule.due_at : schedule.rests_until;
 }
 
-void CatalogReader::adopted(Server& server) {
-  server.left.unchecked.generation = 0;
-  if (!server.left.unchecked.calls.empty()) expect_calls(server);
-}
-
+// The last client of this server may return at once, so tick() has some time to find another one.
 bool CatalogReader::refreshes(Server& server) {
-  const Catalog::Schedule& schedule = catalog_of(server).schedule;
-  if (now() < schedule.due_at || schedule.running != 0 || !may_assign(*server.pool)) return false;
-  if (now() < server.pool->catalog.unreadable_until && server.left.unchecked.calls.empty()) return false;
-  server.reading = std::make_unique<CatalogReading>(server.catalog);
-  read_versions(server, InternalQuery::catalog);
+  const TimePoint due = due_time(server);
+  if (now() < due || is_firmly_reserved(server, now())) return false;
+  if (server.pool->waiting.empty() && (now() < due + kPollInterval / 2 || now() < server.left.reserved_until))
+    return false;
+  refresh(server);
   return true;
 }
 
 bool CatalogReader::reads_for_login(Server& server, Client& client) {
-  const Pool& pool = *server.pool;
-  const bool recovers =
-      pool.database->transaction_recovery.value_or(settings_.transaction_recovery) != RecoveryMode::off ||
-      !server.start->transaction_recovery.empty() ||
-      find_setting(client.session.startup->own, "pgdba.transaction_recovery") != nullptr;
-  if (std::exchange(client.session.greeting.has_read_catalog, true) || !recovers || client.session_mode ||
-      pool.database->route == Route::replica || now() < pool.catalog.unreadable_until)
+  constexpr TimePoint kRecent = 100'000;
+  Pool& pool = *server.pool;
+  if (std::exchange(client.session.greeting.has_read_catalog, true) || !surveys(pool) || !is_readable(server))
     return false;
-  const Catalog& catalog = catalog_of(server);
-  const bool recent = catalog.has_seen_all_ddl() && now() < poll_time(catalog, Catalog::kLifetime, 100);
-  if (recent || catalog.schedule.running != 0) return false;
-  server.reading = std::make_unique<CatalogReading>(server.catalog);
-  read_versions(server, InternalQuery::catalog);
+  const bool first = !pool.catalog.polls;
+  expect_use(server);
+  const Catalog& catalog = *server.catalog;
+  const Catalog::Schedule& schedule = catalog.schedule;
+  const bool recent = now() < schedule.rests_until ||
+                      (catalog.is_current(now()) && now() < schedule.began_at + std::max(kRecent, 50 * schedule.cost));
+  if ((recent && !first) || schedule.running || catalog.is_large()) return false;
+  refresh(server);
   return true;
 }
 
 bool CatalogReader::reads_baseline(Server& server) {
   Client& client = *server.client;
-  Pool& pool = *server.pool;
   if (use<CommitGuard>().mode_of(client) == RecoveryMode::off || client.recovery) return false;
   client.session.has_baseline = true;
-  if (pool.database->route == Route::replica) return false;
-  pool.catalog.polls = pool.catalog.keeps_baseline = true;
-  if (catalog_of(server).known() || now() < pool.catalog.unreadable_until) return false;
-  server.reading = std::make_unique<CatalogReading>(server.catalog);
+  const Catalog& catalog = catalog_of(server);
+  if (server.pool->database->route == Route::replica || catalog.known() || catalog.schedule.running ||
+      !is_readable(server))
+    return false;
   want_input(client, false);
-  read_versions(server, InternalQuery::catalog);
+  refresh(server);
   return true;
 }
 
 bool CatalogReader::reads_definitions(Server& server, References wanted, uint32_t unknown) {
   Catalog& catalog = catalog_of(server);
-  if (now() < server.pool->catalog.unreadable_until) return false;
-  server.reading = std::make_unique<CatalogReading>(server.catalog);
+  server.reading = std::make_unique<CatalogReading>(server.catalog, unknown);
   server.reading->wanted = std::move(wanted);
-  server.reading->unknown = unknown;
-  const bool postponed = is_too_large(catalog) && now() < poll_time(catalog, 0, 50);
-  if (postponed && !catalog.has_seen_all_ddl()) {
-    catalog.forget_definitions();
-    catalog.confirm(catalog.confirmed_at(), catalog.ddl_count());
-  }
-  if (!catalog.is_current(now()) && !postponed)
-    read_versions(server, InternalQuery::session);
-  else if (!read_missing(server))
-    server.reading.reset();
+  if (!catalog.knows_code(now())) server.reading->interim = catalog.interim_definitions(now());
+  if (!read_missing(server)) server.reading.reset();
   return server.reading != nullptr;
 }
 
-void CatalogReader::read_versions(Server& server, InternalQuery kind) {
-  const Catalog& catalog = *server.catalog;
-  for (Server* each : servers_with_calls(catalog)) {
-    if ((each->left.traces.kinds & trace::call) != 0) continue;
-    for (auto& [key, call] : each->left.unchecked.calls) call.ended_before = call.ended_before.value_or(now());
-  }
-  server.reading->began_at = now();
-  send(server, kind,
+void CatalogReader::refresh(Server& server) {
+  Catalog& catalog = *server.catalog;
+  catalog.schedule.began_at = now();
+  server.reading = std::make_unique<CatalogReading>(server.catalog, 0);
+  server.reading->ddl = catalog.ddl_counts();
+  server.reading->idle_since = server.since;
+  send(server,
        catalog.known() ? CatalogQuery::for_stamp(server.traits) : CatalogQuery::for_versions(server.traits, {}));
 }
 
 // False: nothing is missing, or the search has to end.
 bool CatalogReader::read_missing(Server& server) {
   const CatalogReading& reading = *server.reading;
-  if (reading.wanted.empty() || reading.queries >= kMostCatalogQueries) return false;
-  const std::vector<std::string> missing = server.catalog->reach(reading.wanted).missing;
-  if (missing.empty()) return false;
-  send(server, InternalQuery::session, CatalogQuery::for_definitions(server.traits, missing));
+  Reach reach = reach_of_wanted(reading);
+  if (!reading.refreshes()) server.left.calls.reached = std::move(reach.behavior);
+  if (reach.missing.empty() || reading.queries >= kMostCatalogQueries || !is_readable(server)) return false;
+  send(server, CatalogQuery::for_definitions(server.traits, reach.missing));
   return true;
 }
 
-void CatalogReader::send(Server& server, InternalQuery kind, CatalogQuery query) {
+void CatalogReader::send(Server& server, CatalogQuery query) {
   CatalogReading& reading = *server.reading;
   ++reading.queries;
   reading.query = std::move(query);
-  reading.sent_at = now();
-  reading.ddl_count = server.catalog->ddl_count();
   reading.generation = server.catalog->generation();
   want_input(server, true);  // also when its client reads slowly
-  use<InternalQueries>().start(server, kind, reading.query.sql());
+  use<InternalQueries>().start(server, reading.refreshes() ? InternalQuery::catalog : InternalQuery::session,
+                               reading.query.sql());
+}
+
+// Takes the result of a query. True: the next one has been sent.
+bool CatalogReader::continues(Server& server) {
+  CatalogReading& reading = *server.reading;
+  Catalog& catalog = *server.catalog;
+  Catalog::Schedule& schedule = catalog.schedule;
+  CatalogQuery& query = reading.query;
+  if (query.only_stamp() && query.stamp != schedule.stamp) {
+    send(server, CatalogQuery::for_versions(server.traits, catalog.versions().total));
+    return true;
+  }
+  if (query.reads_versions()) {
+    // One slow answer says more about the load than about the catalog.
+    schedule.cost = std::min(now() - schedule.began_at, std::max<TimePoint>(2 * schedule.cost, 5000));
+    schedule.stamp = query.stamp.value_or(0);
+    if (!query.only_stamp() && !query.unchanged()) catalog.replace_versions(std::move(query.versions), now());
+    confirm(reading);
+    if (!surveys(*server.pool) || !catalog.needs_survey()) return false;
+    send(server, CatalogQuery::for_survey(server.traits));
+    return true;
+  }
+  if (reading.refreshes() && reading.roots.empty()) {
+    reading.roots = std::move(query.definitions);
+    for (const auto& [name, root] : reading.roots)
+      reading.wanted.insert(reading.wanted.end(), root.read.references.begin(), root.read.references.end());
+  } else if (reading.interim) {
+    reading.interim->merge(query.definitions);
+  } else if (reading.generation == catalog.generation()) {
+    catalog.add(std::move(query.definitions));
+  }
+  if (read_missing(server)) return true;
+  if (reading.refreshes()) {
+    catalog.replace_survey(survey_of(reading));
+    confirm(reading);
+  }
+  return false;
+}
+
+// Continual DDL keeps one connection busy for at most a fifth of the time.
+void CatalogReader::confirm(const CatalogReading& reading) const {
+  Catalog& catalog = *reading.catalog;
+  Catalog::Schedule& schedule = catalog.schedule;
+  const TimePoint interval = poll_interval(catalog);
+  catalog.confirm(reading.ddl, now() + 2 * interval);
+  schedule.due_at = now() + interval;
+  schedule.rests_until = now() + 4 * (now() - schedule.began_at);
 }
 
 void CatalogReader::answered(Server& server) {
-  CatalogReading& reading = *server.reading;
-  Catalog& catalog = *server.catalog;
-  CatalogQuery& query = reading.query;
-  if (query.failed()) {
+  if (const CatalogQuery& query = server.reading->query; query.failed())
     server.pool->catalog.unreadable_until = now() + (query.denied() ? PoolAccess::kRemembered : Catalog::kLifetime);
-    if (query.reads_versions()) {
-      for (Server* each : servers_with_calls(catalog))
-        distrust(*each, "the definitions of its calls could not be read");
-    }
-  } else if (query.only_stamp() && query.stamp != catalog.schedule.stamp) {
-    const InternalQuery kind = reading.unknown != 0 ? InternalQuery::session : InternalQuery::catalog;
-    return send(server, kind, CatalogQuery::for_versions(server.traits, catalog.versions().total));
-  } else {
-    if (query.reads_versions())
-      versions_read(server, reading);
-    else if (reading.generation == catalog.generation())
-      catalog.add(std::move(query.definitions));
-    if (read_missing(server)) return;
-  }
-  const uint32_t unknown = reading.unknown;
+  else if (continues(server))
+    return;
+  const uint32_t unknown = server.reading->unknown;
+  const TimePoint idle_since = server.reading->idle_since;
   server.reading.reset();
   if (unknown != 0) return use<SessionTracker>().send_check(server, unknown);
   Pool& pool = *server.pool;
@@ -201,78 +232,28 @@ void CatalogReader::answered(Server& server) {
   } else if (server.close_when_free) {
     use<Closer>().close_server(server, server.close_reason);
   } else {
+    const uint64_t assignments = pool.stats.assignments;
     use<Assignment>().make_idle(server);
+    // A poll does not postpone server_idle_timeout, nor change the order in which servers are used.
+    const auto own = std::ranges::find_if(pool.idle, [&](const Server& each) { return &each == &server; });
+    if (own == pool.idle.end() || assignments != pool.stats.assignments) return;
+    server.list.unlink();
+    server.since = idle_since;
+    pool.idle.insert(std::ranges::find_if(pool.idle, [&](const Server& each) { return each.since <= idle_since; }),
+                     server);
   }
 }
 
-void CatalogReader::versions_read(Server& server, CatalogReading& reading) {
-  Catalog& catalog = *server.catalog;
-  Catalog::Schedule& schedule = catalog.schedule;
-  // One slow answer says more about the load than about the catalog.
-  schedule.cost = std::min(now() - reading.began_at, std::max(2 * schedule.cost, kSlowestPoll / 20));
-  const bool overtaken = reading.sent_at < catalog.confirmed_at() ||
-                         (reading.query.unchanged() && reading.generation != catalog.generation());
-  if (overtaken) return;
-  schedule.stamp = reading.query.stamp.value_or(0);
-  if (!reading.query.only_stamp() && !reading.query.unchanged())
-    catalog.replace_versions(std::move(reading.query.versions), now());
-  catalog.confirm(reading.sent_at, reading.ddl_count);
-  confirm_calls(catalog, reading.sent_at);
-  const bool needed = (now() < schedule.needed_until && !is_too_large(catalog)) || !servers_with_calls(catalog).empty();
-  schedule.due_at = needed ? std::max(reading.sent_at + kPollInterval, now() + kPollInterval / 5) : Catalog::kNever;
-}
-
-void CatalogReader::confirm_calls(const Catalog& catalog, TimePoint sent_at) {
-  for (Server* server : servers_with_calls(catalog)) {
-    UncheckedCalls& unchecked = server->left.unchecked;
-    const auto is_valid = [&](const auto& each) { return holds(each.first, each.second, catalog.versions()); };
-    if (std::exchange(unchecked.generation, catalog.generation()) != catalog.generation() &&
-        !std::ranges::all_of(unchecked.calls, is_valid)) {
-      distrust(*server, kRedefined);
-      continue;
-    }
-    std::erase_if(unchecked.calls,
-                  [&](const auto& each) { return each.second.ended_before.value_or(Catalog::kNever) <= sent_at; });
-  }
-}
-
-std::vector<Server*> CatalogReader::servers_with_calls(const Catalog& catalog) const {
-  std::vector<Server*> found;
-  for (const auto& pool : use<Registry>().pools()) {
-    if (!pool->catalog.polls) continue;
-    for (ServerList* list : {&pool->idle, &pool->assigned, &pool->busy}) {
-      for (Server& server : *list) {
-        if (server.catalog.get() == &catalog && !server.left.unchecked.calls.empty() && !server.outdated)
-          found.push_back(&server);
-      }
-    }
-  }
-  return found;
-}
-
-// A pinned client keeps its server, also under server_fast_close.
-void CatalogReader::distrust(Server& server, std::string_view why) {
-  if (server.dead || server.pool == nullptr) return;  // another worker compares the calls of a server that it adopts
-  server.outdated = true;
-  server.close_reason = why;
-  if (server.client == nullptr) use<Closer>().retire(server, why);
-}
-
+// Prefers the server that has been idle for longest, and one that no client may want for its sequence values.
 void CatalogReader::tick(Pool& pool) {
-  PoolCatalog& state = pool.catalog;
-  if (state.keeps_baseline && std::exchange(state.assignments, pool.stats.assignments) != pool.stats.assignments) {
-    for (ServerList* list : {&pool.idle, &pool.assigned}) {
-      for (Server& server : *list) {
-        Catalog& catalog = catalog_of(server);
-        const bool changed = !catalog.has_seen_all_ddl();
-        schedule_poll(catalog,
-                      changed ? poll_time(catalog, Catalog::kLifetime, 100) : poll_time(catalog, 5'000'000, 1000));
-      }
-    }
-  }
+  Server* chosen = nullptr;
   for (Server& server : pool.idle) {
-    if (!server.close_when_free && refreshes(server)) return use<WorkerSharing>().publish(pool);
+    if (server.close_when_free || is_firmly_reserved(server, now()) || now() < due_time(server)) continue;
+    if (chosen == nullptr || now() >= server.left.reserved_until) chosen = &server;
   }
+  if (chosen == nullptr) return;
+  refresh(*chosen);
+  use<WorkerSharing>().publish(pool);
 }
 
 void CatalogReader::sweep() {

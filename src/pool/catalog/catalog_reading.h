@@ -2,45 +2,51 @@
 #pragma once
 
 #include <memory>
-#include <optional>
 #include <string>
-#include <unordered_map>
+#include <vector>
 
 #include "pool/catalog/catalog.h"
 #include "pool/catalog/catalog_query.h"
 
 namespace pgdba::pool {
 
-// A series of catalog queries on one server: first the versions, then the definitions that `wanted` reaches.
+// A series of catalog queries on one server. A refresh reads the stamp, the versions, the roots of the survey and their
+// definitions, as far as they have changed. Before a session query, only the definitions that `wanted` reaches are
+// read.
 struct CatalogReading {
-  explicit CatalogReading(std::shared_ptr<Catalog> of) : catalog(std::move(of)) { ++catalog->schedule.running; }
-  ~CatalogReading() { --catalog->schedule.running; }
+  CatalogReading(std::shared_ptr<Catalog> of, uint32_t session_query) : catalog(std::move(of)), unknown(session_query) {
+    if (refreshes()) catalog->schedule.running = true;
+  }
+  ~CatalogReading() {
+    if (refreshes()) catalog->schedule.running = false;
+  }
   CatalogReading(const CatalogReading&) = delete;
   CatalogReading& operator=(const CatalogReading&) = delete;
 
-  std::shared_ptr<Catalog> catalog;
+  [[nodiscard]] bool refreshes() const { return unknown == 0; }
+
+  const std::shared_ptr<Catalog> catalog;
+  const uint32_t unknown;  // of traces.h: the session query that follows
   References wanted;
-  uint32_t unknown = 0;  // of traces.h: the session query that follows
+  std::shared_ptr<Definitions> interim;  // null: the definitions are those of the catalog
+  Definitions roots;                     // of the survey
   int queries = 0;
   CatalogQuery query;
-  int64_t began_at = 0, sent_at = 0;       // the query for the stamp, and the last one
-  uint64_t ddl_count = 0, generation = 0;  // of the catalog at that time
+  uint64_t generation = 0;  // of the catalog when that was sent
+  DdlCounts ddl;            // when the refresh began
+  int64_t idle_since = 0;   // of its server
 };
 
-// The calls that a server has run without a session check, until a later query confirms their definitions.
-struct UncheckedCalls {
-  struct Call {
-    SummaryRef summary;  // null: the name led nowhere
-    uint64_t transaction = 0;
-    std::optional<int64_t> ended_before;
-  };
-  std::unordered_map<VersionKey, Call> calls;
-  uint64_t transaction = 0;  // counts those with calls
-  uint64_t generation = 0;   // of the catalog against which they were compared
-  uint64_t ddl_count = 0;    // at the first call of the running transaction
+// What the running transaction has reached through the catalog.
+struct TransactionCalls {
+  std::vector<VersionKey> resolved;  // names whose behavior is among its traces
+  uint64_t ddl_count = 0;            // at its first call
+  bool defines_code = false;
+  bool skipped = false;  // the objects of an earlier transaction of its pinned client were not followed
+  Behavior reached;      // for the session query
 };
 
-// The statements of the running transaction, in case one of them calls a function.
+// The statements of the running transaction, in case they reach a function.
 struct TransactionTexts {
   static constexpr size_t kLargest = 1 << 18, kKept = 1 << 14;
 
@@ -63,7 +69,7 @@ struct TransactionTexts {
   std::string all;  // each with its terminator
   size_t count = 0;
   bool complete = true;
-  bool recorded = false;  // from the pool's first call on
+  bool recorded = false;  // set by CatalogReader::assigned()
 };
 
 }  // namespace pgdba::pool

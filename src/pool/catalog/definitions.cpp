@@ -23,7 +23,7 @@ int64_t Versions::of(VersionKey key) const {
 }
 
 bool Versions::matters(const Reference& reference) const {
-  return reference.call == Call::certain || by_key.contains(version_key(reference.name, Use::read)) ||
+  return !complete || reference.call == Call::certain || by_key.contains(version_key(reference.name, Use::read)) ||
          (reference.use == Use::write && by_key.contains(version_key(reference.name, Use::write)));
 }
 

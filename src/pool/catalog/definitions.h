@@ -24,6 +24,12 @@ struct Definition {
 };
 using Definitions = std::unordered_map<std::string, Definition>;
 
+// Names for properties of the whole database. The first one has only a version, and the others only a definition.
+inline constexpr std::string_view kCachedSequences = " cache";
+inline constexpr std::string_view kUnnamedCalls = " unnamed";      // all calls that SQL text need not show
+inline constexpr std::string_view kImmutableCalls = " immutable";  // of all IMMUTABLE functions
+inline constexpr std::string_view kExternalObjects = " external";  // all that can act outside the transaction
+
 // Identifies one use of a name.
 using VersionKey = uint64_t;
 VersionKey version_key(std::string_view name, Use use);
@@ -44,11 +50,14 @@ bool has_more_tables(int64_t before, int64_t after);
 struct Versions {
   int64_t total = 0;
   std::unordered_map<VersionKey, int64_t> by_key;
+  bool complete = true;  // false: they are not known, so every name matters
 
   [[nodiscard]] int64_t of(VersionKey key) const;  // 0: it has no rows
   // False if the reference leads nowhere, so that its definition need not be read.
   [[nodiscard]] bool matters(const Reference& reference) const;
 };
+
+inline const Versions kUnknownVersions{.by_key = {}, .complete = false};
 
 struct Reach {
   Behavior behavior;

@@ -16,6 +16,7 @@ namespace {
 constexpr uint32_t kInherited = trace::draws | trace::writes | trace::releases | trace::parsing | trace::path;
 // Only the complete check can follow these.
 constexpr uint32_t kUnnamedSettings = trace::settings | trace::resets | trace::defaults;
+constexpr size_t kMostResolved = 256;
 constexpr uint32_t kOutsideCatalog = trace::temporary | trace::creates | trace::executes;
 
 // Their definitions are read before the session query.
@@ -25,6 +26,10 @@ void want(Server& server, const References& references) {
     if (server.left.wanted.size() < kMostWanted && (has_utf8_session(server) || is_plain(reference.name)))
       server.left.wanted.push_back(reference);
   }
+}
+
+Ddl ddl_of(const Server& server) {
+  return server.left.calls.defines_code ? Ddl::code : server.left.defines ? Ddl::tables : Ddl::none;
 }
 
 void check_everything(Traces& traces) {
@@ -42,19 +47,6 @@ References references_to(const std::vector<std::string>& functions, bool utf8) {
       references.push_back({name.substr(0, kLongestName), Use::read, Call::certain});
   }
   return references;
-}
-
-bool mentions_ddl(std::string_view text) {
-  const std::string small = lower(text);
-  for (const std::string_view verb : {"create", "alter"}) {
-    for (size_t at = small.find(verb); at != std::string::npos; at = small.find(verb, at + 1)) {
-      sql::Lexer lexer(std::string_view(small).substr(at + verb.size(), 100));
-      if (lexer.next().is_any({"or", "function", "procedure", "routine", "trigger", "constraint", "view", "rule",
-                               "policy", "table", "domain", "operator", "cast", "aggregate", "extension"}))
-        return true;
-    }
-  }
-  return false;
 }
 
 // False: a summary is missing, or the mode does not allow it.
@@ -98,7 +90,7 @@ void FunctionCalls::resolve(Client& client, Traces& traces, const References* re
   server.pool->catalog.has_calls = true;
   const bool recorded = std::exchange(server.left.texts.recorded, true);
   if (references == nullptr || !is_eligible(client, traces, *references)) return check_everything(traces);
-  if (tracking == Tracking::catalog) reader.expect_calls(server);
+  reader.expect_use(server);
   const auto any = [&](bool Behavior::*flag) {
     return std::ranges::any_of(
         names_, [&](const Name& each) { return each.summary != nullptr && (*each.summary)->behavior.*flag; });
@@ -108,52 +100,77 @@ void FunctionCalls::resolve(Client& client, Traces& traces, const References* re
     want(server, *references);
     return check_everything(traces);
   }
-  if (any(&Behavior::defines)) server.left.defines = true;
+  for (const Name& name : names_) {
+    if (name.summary != nullptr) suspect_ddl(server, (*name.summary)->behavior.defines);
+  }
   if (any(&Behavior::dynamic)) return check_everything(traces);
-  if (tracking != Tracking::catalog) reader.expect_calls(server);
+  TransactionCalls& calls = server.left.calls;
   if ((server.left.traces.kinds & trace::call) == 0) {
-    server.left.unchecked.ddl_count = catalog.ddl_count();
-    ++server.left.unchecked.transaction;
+    calls.ddl_count = catalog.ddl_counts().all;
+    calls.resolved.clear();
   }
   traces.kinds = (traces.kinds & ~trace::function) | trace::call;
-  if (any(&Behavior::caches_plans)) server.left.plan_kinds |= trace::parser;
-  if (any(&Behavior::caches_constants)) server.left.plan_kinds |= trace::parsing;
   for (const Name& name : names_) {
-    reader.note_unchecked(server, name.key, name.summary);
-    if (name.summary != nullptr) apply(client, (*name.summary)->behavior, traces);
+    if (name.summary == nullptr) continue;
+    apply(client, (*name.summary)->behavior, traces);
+    if (calls.resolved.size() < kMostResolved && std::ranges::count(calls.resolved, name.key) == 0)
+      calls.resolved.push_back(name.key);
   }
 }
 
-// The complete check would also have found what their triggers and views leave.
-bool FunctionCalls::others_are_harmless(Server& server) {
-  constexpr uint32_t kState = trace::anything | trace::setting | trace::defaults | trace::deallocates;
-  Client& client = *server.client;
-  const TransactionTexts& texts = server.left.texts;
-  if (texts.count <= 1 || client.session.tracking != Tracking::catalog) return true;
-  if (!texts.complete || (server.left.traces.kinds & kOutsideCatalog) != 0) return false;
-  bool harmless = server.catalog->is_current(now());
-  for (std::string_view rest = texts.all; !rest.empty(); rest.remove_prefix(rest.find('\0') + 1)) {
-    std::optional<References> references = references_of(rest.data(), quoting_of(parameters_, server));
-    if (!references) return false;
+// For one statement. The definitions of names that may not be harmless are read before the session query.
+bool FunctionCalls::names_are_harmless(Server& server, References references) {
+  Catalog& catalog = *server.catalog;
+  Traces& traces = server.left.traces;
+  const bool current = catalog.is_current(now()), utf8 = has_utf8_session(server);
+  bool harmless = current;
+  references.push_back({std::string(kImplicitObjects)});
+  for (Reference& each : references) {
     // The scanner has found the calls of built-in functions. The name of a type begins with a space.
-    for (Reference& each : *references)
-      each.call = each.name.starts_with(' ') ? Call::certain : std::min(each.call, Call::possible);
-    if (!collect(client, server.left.traces, *references)) {
-      want(server, *references);
-      harmless = false;
+    each.call = each.name.starts_with(' ') ? Call::certain : std::min(each.call, Call::possible);
+    if (!utf8 && !is_plain(each.name)) harmless = false;
+    if (!current || !catalog.versions().matters(each)) continue;
+    if ((traces.kinds & trace::call) != 0 && std::ranges::count(server.left.calls.resolved, summary_key(each)) != 0)
       continue;
+    const SummaryRef* summary = catalog.summary_of(each);
+    if (summary == nullptr || (*summary)->behavior.may_leave_state()) harmless = false;
+    if (summary != nullptr && (*summary)->behavior.may_change_parsing()) server.reset.plans = ResetState::kMixedPlans;
+  }
+  if (!harmless) want(server, references);
+  return harmless;
+}
+
+// The triggers, views, policies, defaults, operators and casts that the transaction has used.
+bool FunctionCalls::objects_are_harmless(Server& server) {
+  const Session& session = server.client->session;
+  const TransactionTexts& texts = server.left.texts;
+  if (texts.count == 0 || session.tracking == Tracking::off || session.tracking == Tracking::text ||
+      !use<CatalogReader>().surveys(*server.pool))
+    return true;
+  use<CatalogReader>().expect_use(server);
+  const Survey* survey = server.catalog->survey(now());
+  if (survey != nullptr && !survey->needs_texts()) return true;
+  // The server cannot be queried, and will be closed.
+  if (survey == nullptr && (server.client->pass != 0 || !server.requests.certain())) return true;
+  const uint32_t kinds = server.left.traces.kinds;
+  if (texts.count == 1 && (kinds & trace::call) != 0 && session.tracking == Tracking::catalog) return true;
+  // A pinned client can lose nothing before it releases its server.
+  const bool stays = session.pins != 0 && (kinds & trace::releases) == 0;
+  if (stays && (survey == nullptr || (session.pins & kOutsideCatalog) != 0)) {
+    server.left.calls.skipped = true;
+    return true;
+  }
+  bool harmless = texts.complete && (kinds & kOutsideCatalog) == 0;
+  if (!stays && std::exchange(server.left.calls.skipped, false)) harmless = false;
+  std::string_view previous;
+  for (std::string_view rest = texts.all; !rest.empty(); rest.remove_prefix(previous.size() + 1)) {
+    if (const std::string_view text = rest.data(); std::exchange(previous, text) == text) continue;
+    std::optional<References> references = references_of(previous, quoting_of(parameters_, server));
+    // DDL names functions without calling them. The scanner has found its calls.
+    if (references && sql::Lexer(previous).next().is_any({"create", "alter"})) {
+      for (Reference& each : *references) each.call = Call::none;
     }
-    for (const Name& name : names_) {
-      const UncheckedCalls& unchecked = server.left.unchecked;
-      const auto known = unchecked.calls.find(name.key);
-      if (known != unchecked.calls.end() && known->second.transaction == unchecked.transaction) continue;
-      const Behavior* behavior = name.summary != nullptr ? &(*name.summary)->behavior : nullptr;
-      if (behavior != nullptr && (behavior->dynamic || (behavior->kinds & kState & ~trace::parsing) != 0))
-        harmless = false;
-      if (behavior != nullptr && behavior->caches_constants && (server.left.traces.kinds & trace::parsing) != 0)
-        server.left.function_plans = Leftovers::kSeveralSettings;
-      use<CatalogReader>().note_unchecked(server, name.key, name.summary);
-    }
+    if (!references || !names_are_harmless(server, std::move(*references))) harmless = false;
   }
   return harmless;
 }
@@ -164,7 +181,7 @@ void FunctionCalls::apply(const Client& client, const Behavior& behavior, Traces
   traces.kinds |= behavior.kinds & kInherited;
   if ((behavior.kinds & trace::path) != 0)
     traces.kinds |= parser_kinds("all");  // the name of a local setting may be computed
-  traces.checks |= behavior.kinds & (trace::objects | trace::library | trace::seed);
+  traces.checks |= behavior.kinds & (trace::objects | trace::irreversible);
   if ((behavior.kinds & trace::deallocates) != 0) traces.checks |= trace::prepared;
   if ((behavior.kinds & kUnnamedSettings) != 0) {
     traces.kinds |= trace::function;
@@ -182,16 +199,6 @@ void FunctionCalls::apply(const Client& client, const Behavior& behavior, Traces
   }
 }
 
-Behavior FunctionCalls::behavior_of(Server& server, const std::vector<std::string>& functions) {
-  Catalog& catalog = use<CatalogReader>().catalog_of(server);
-  Behavior behavior;
-  for (const Reference& reference : references_to(functions, has_utf8_session(server))) {
-    const SummaryRef* summary = catalog.summary_of(reference);
-    if (summary != nullptr) behavior.add((*summary)->behavior);
-  }
-  return behavior;
-}
-
 std::optional<uint32_t> FunctionCalls::current_kinds(Server& server, const std::vector<std::string>& functions) {
   Catalog& catalog = use<CatalogReader>().catalog_of(server);
   uint32_t kinds = 0;
@@ -203,36 +210,49 @@ std::optional<uint32_t> FunctionCalls::current_kinds(Server& server, const std::
   return (kinds & trace::sequence) != 0 || catalog.is_current(now()) ? std::optional(kinds) : std::nullopt;
 }
 
-void FunctionCalls::note_ddl(const Server& server) const {
-  ledger_.ddl_count(server.pool->database->server_name).fetch_add(1, std::memory_order_release);
+void FunctionCalls::suspect_ddl(Server& server, Ddl ddl) {
+  if (ddl != Ddl::none) server.left.defines = true;
+  if (ddl != Ddl::code) return;
+  server.left.calls.defines_code = true;
+  if (!std::exchange(server.left.texts.recorded, true)) server.left.texts.add_unknown();
 }
 
 // DROP cannot make a function leave more, because a name already stands for all of its objects.
 void FunctionCalls::command_completed(Server& server, std::string_view tag) const {
   if (server.client == nullptr) return;
   const uint32_t seen = server.left.traces.kinds;
+  const bool tracked = server.client->session.tracking != Tracking::off;
   if (tag.starts_with("COMMIT")) {
-    if (server.left.defines) note_ddl(server);
+    use<CatalogReader>().note_ddl(server, ddl_of(server));
   } else if (tag.starts_with("DO")) {
-    if (server.client->session.tracking == Tracking::off || (seen & trace::creates) != 0) server.left.defines = true;
+    // transaction_ends() examines its text.
+    if (!tracked || (seen & trace::creates) != 0)
+      suspect_ddl(server, tracked && server.left.texts.complete ? Ddl::tables : Ddl::code);
+  } else if (tag.starts_with("CREATE TABLE") || tag.starts_with("CREATE INDEX")) {
+    const bool calls = !tracked || (seen & (trace::anything | trace::setting | trace::call | trace::irreversible)) != 0;
+    if (((seen | server.client->session.pins) & trace::temporary) == 0)
+      suspect_ddl(server, calls ? Ddl::code : Ddl::tables);
   } else if (tag.starts_with("ALTER") || tag.starts_with("CREATE")) {
-    const bool of_relation = tag.starts_with("CREATE TABLE") || tag.starts_with("CREATE INDEX");
-    if (!of_relation || ((seen | server.client->session.pins) & trace::temporary) == 0) server.left.defines = true;
+    suspect_ddl(server, Ddl::code);
   }
 }
 
 void FunctionCalls::transaction_ends(Server& server) {
   Traces& traces = server.left.traces;
-  const bool may_define = (traces.kinds & trace::function) != 0 && mentions_ddl(server.left.texts.all);
-  if (std::exchange(server.left.defines, false) || may_define) note_ddl(server);
+  if ((traces.kinds & trace::function) != 0) suspect_ddl(server, mentions_ddl(server.left.texts.all));
+  use<CatalogReader>().note_ddl(server, ddl_of(server));
+  server.left.defines = server.left.calls.defines_code = false;
   if (!server.requests.empty()) return;  // one session query follows the whole pipeline
   const bool has_calls = (traces.kinds & trace::call) != 0;
   const bool known =
-      !has_calls || (server.left.unchecked.ddl_count == server.catalog->ddl_count() && others_are_harmless(server));
+      objects_are_harmless(server) && (!has_calls || server.left.calls.ddl_count == server.catalog->ddl_counts().all);
   server.left.texts.clear();
   if (known) return;
   // SessionSettings::restore_startup() causes another ReadyForQuery, and must not run again for it.
-  if ((traces.kinds & trace::function) == 0 && server.pool->access.setting_functions) server.left.undone = true;
+  if ((traces.kinds & trace::function) == 0 && server.pool->access.setting_functions) {
+    if (!has_calls && !server.left.undone) server.client->session.before_call = server.client->session.parameters;
+    server.left.undone = true;
+  }
   check_everything(traces);
 }
 

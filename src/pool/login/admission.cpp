@@ -65,6 +65,7 @@ void Admission::complete_login(Client& client, std::string bytes) {
   Pool& pool = *client.pool;
   if (!is_postgresql(pool)) client.session.tracking = Tracking::off;
   if (tracking_of(pool) != Tracking::off) client.session.startup = parameters_.unreported_as_own(pool.welcome.defaults, client.session.startup);
+  else client.session.startup = parameters_.without(client.session.startup, "extra_float_digits");
   client.session.parameters = parameters_.overlay_known(pool.welcome.defaults, client.session.startup);
   client.session.greeting.unproved = client.session.parameters != pool.welcome.defaults;
   client.session.greeting.version = pool.welcome.version;

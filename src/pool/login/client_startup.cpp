@@ -84,7 +84,7 @@ void ClientAuthenticator::read_startup(Client& client, const wire::FirstPacket& 
       requested.values[*index] = value;
       client.session.greeting.packet.push_back({name, value});
     } else if (!ignored(name) && !(option && ignores_options)) {
-      if (login.untracked.empty()) {
+      if (login.untracked.empty() && !(settings_.float_digits_optional && iequals(name, "extra_float_digits"))) {
         login.untracked = "unsupported startup parameter" + std::string(option ? " in options: " : ": ") + name;
         login.untracked_value = value;
       }

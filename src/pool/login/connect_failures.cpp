@@ -18,6 +18,10 @@ namespace {
 constexpr TimePoint kLogAgain = 5'000'000;         // microseconds; the end of the log should show the reason
 constexpr std::string_view kStartingUp = "57P03";  // temporary, so waiting clients are not refused
 
+bool is_from_hba(const Failure& failure) {  // NOLOGIN has the same code
+  return failure.sqlstate == "28000" && failure.text.find("pg_hba.conf") != std::string::npos;
+}
+
 }  // namespace
 
 void ConnectFailures::log_attempt(Server& server, LogLevel level, std::string text, bool names_it) {
@@ -73,7 +77,8 @@ void ConnectFailures::login_failed(Server& server, Failure failure) {
   // In a cluster the cause may be the member rather than the user. The next attempt decides.
   failure.transient = makes_room(server, failure);
   const bool refused =
-      failure.from_server && failure.sqlstate != kStartingUp && !may_be_failover(pool, failure) && !failure.transient;
+      is_refused_by_rules(server, failure) ||
+      (failure.from_server && failure.sqlstate != kStartingUp && !may_be_failover(pool, failure) && !failure.transient);
   const bool of_route = pool.database->route == Route::primary && !refused && !failure.transient;
   Client* own = server.replication ? server.client : nullptr;
   if (own != nullptr && refused) {  // this failure affects no other client
@@ -100,6 +105,23 @@ void ConnectFailures::login_failed(Server& server, Failure failure) {
     while (!queue->empty() && (!retrying || queue->front().request_at <= attempted_at))
       use<Closer>().close_client(queue->front(), {.sqlstate = failure.sqlstate, .text = failure.text});
   }
+}
+
+// A member that blocks clients (G4) sends the same error as a reject rule of the operator, so the leader's member key
+// decides. Such a refusal is not cached, so that a corrected rule applies immediately.
+bool ConnectFailures::is_refused_by_rules(const Server& server, Failure& failure) {
+  constexpr Micros kMemberKeyLag = 2s;
+  const Pool& pool = *server.pool;
+  if (pool.database->route == Route::fixed || !is_from_hba(failure) || held(pool)) return false;
+  const std::optional<bool> admits = directory_.admits_clients(server.member);
+  const TimePoint since = pool.failure ? pool.failure->hba_since : 0;
+  if (admits == false) {
+    if (is_for_readers(pool)) failure.hba_since = since;  // its attempts alternate between the members
+    return false;
+  }
+  failure.hba_since = since != 0 ? since : now();
+  const bool certain = admits.has_value() || failure.text.starts_with("no pg_hba.conf entry");
+  return over(failure.hba_since, server.connected_at, certain ? kMemberKeyLag : settings_.failover_hold_timeout);
 }
 
 // PostgreSQL has no connection slot left. True: idle servers of other pools are being closed, so another attempt is
@@ -145,9 +167,8 @@ bool ConnectFailures::others_serve(const Pool& pool) {
 }
 
 bool ConnectFailures::may_be_failover(const Pool& pool, const Failure& failure) const {
-  const bool gated = failure.sqlstate == "28000" &&
-                     failure.text.find("pg_hba.conf") != std::string::npos;  // NOLOGIN has the same code
-  return pool.database->route != Route::fixed && (!failure.from_server || failure.sqlstate.starts_with("57P") || gated);
+  return pool.database->route != Route::fixed &&
+         (!failure.from_server || failure.sqlstate.starts_with("57P") || is_from_hba(failure));
 }
 
 bool ConnectFailures::delays_retry(const Pool& pool) const {

@@ -31,6 +31,7 @@ class ConnectFailures : Component<Closer, Connector, LoginChecks, ReplicaReads, 
 
  private:
   [[nodiscard]] bool is_logged(Pool& pool, const std::string& failure) const;
+  bool is_refused_by_rules(const Server& server, Failure& failure);
   bool makes_room(const Server& server, const Failure& failure);
   static bool others_serve(const Pool& pool);
 };

@@ -16,6 +16,7 @@
 #include "pool/relay/relay_text.h"
 #include "pool/servers/assignment.h"
 #include "pool/servers/worker_sharing.h"
+#include "pool/session/placeholders.h"
 #include "pool/session/session_settings.h"
 #include "pool/session/text_search_config.h"
 #include "wire/pg_build.h"
@@ -223,6 +224,7 @@ void LoginChecks::probe_answered(Server& server, const LoginQuery& query) {
   }
   server.start = std::make_unique<SessionStart>();
   query.read_start(*server.start);
+  server.start->capacity = query.capacity(server.key.pid);
   server.left.hinders_queries = query.has_planner_default() || query.has_serializable_default();
   server.start->quotes_all = query.has_default("quote_all_identifiers");
   const Database& database = *server.pool->database;
@@ -278,14 +280,21 @@ void LoginChecks::answered(Server& server) {
     server.close_reason = "login check failed: " + query->error_message;
   }
   const bool passed = query->answered() && !refusal && !server.outdated;
+  const auto is_checked_again = [&](Client& client) {
+    const std::string notice = drop_startup_placeholder(parameters_, client.session, server, *query);
+    if (!notice.empty()) send(client, notice);
+    return !notice.empty();
+  };
   if (Client* client = server.client) {
+    if (refusal && is_checked_again(*client)) return use<Assignment>().requeue(*client);
     if (refusal) return use<Closer>().close_client(*client, {.sqlstate = refusal->sqlstate, .text = refusal->message});
     if (passed) finish(server, *client, *query);
     return passed && !held(pool) ? use<Assignment>().resume(*client) : use<Assignment>().requeue(*client);
   }
   std::vector<Client*> clients;
   for (Client& client : pool.logins) {
-    if (std::exchange(client.session.greeting.checked_by, 0) == server.id && (passed || refusal))
+    if (std::exchange(client.session.greeting.checked_by, 0) == server.id &&
+        (passed || (refusal && !is_checked_again(client))))
       clients.push_back(&client);
   }
   for (Client* client : clients) {

@@ -36,6 +36,20 @@ constexpr std::string_view kDefaults =
     "pg_catalog.concat(s,CASE WHEN s::pg_catalog.text OPERATOR(pg_catalog.~~*) '%role=%' THEN ARRAY(SELECT g.oid FROM "
     "pg_catalog.pg_roles g WHERE pg_catalog.pg_has_role(r.oid,g.oid,'member') ORDER BY 1) END)";
 
+enum ConnectionsColumn : uint8_t {
+  most_slots,
+  superuser_slots,
+  reserved_slots,
+  own_pid,
+  backends,
+  connections_columns
+};
+constexpr std::string_view kConnections =
+    ";SELECT pg_catalog.current_setting('max_connections',true),"
+    "pg_catalog.current_setting('superuser_reserved_connections',true),"
+    "pg_catalog.current_setting('reserved_connections',true),pg_catalog.pg_backend_pid(),"
+    "pg_catalog.sum(pg_catalog.pg_stat_get_db_numbackends(oid)) FROM pg_catalog.pg_database";
+
 }  // namespace
 
 void KnownDefaults::note(const std::string& fingerprint, int64_t now) {
@@ -77,10 +91,11 @@ std::string LoginQuery::start_sql() const {
   std::string text = "SHOW role;";
   for (const std::string_view name : kParserSettings) text.append("SHOW ").append(name).append(";");
   if (access_ == CatalogAccess::none) return text;
-  // It comes last, because it fails without the privilege to call the function.
-  return text +
-         "SELECT pg_catalog.current_setting('pgdba.transaction_recovery',true),pg_catalog.current_setting("
-         "'pgdba.restore_listen',true),pg_catalog.current_setting('client_connection_check_interval',true)";
+  // These come last, because they fail without the privilege to call the functions.
+  text +=
+      "SELECT pg_catalog.current_setting('pgdba.transaction_recovery',true),pg_catalog.current_setting("
+      "'pgdba.restore_listen',true),pg_catalog.current_setting('client_connection_check_interval',true)";
+  return access_ == CatalogAccess::tables ? text.append(kConnections) : text;
 }
 
 // read_row() tells the statements apart by their numbers of columns.
@@ -97,6 +112,9 @@ void LoginQuery::read_row(std::string_view body) {
   if (row->size() == 2) text_search_config = decode_hex((*row)[1].value_or(""));
   if (row->size() == 3) {
     for (const wire::Value& value : *row) defaults_.emplace_back(value.value_or(""));
+  }
+  if (row->size() == connections_columns) {
+    for (const wire::Value& value : *row) connections_.push_back(parse_int(value.value_or("")).value_or(0));
   }
   if (row->size() != login_columns) return;
   rows_.emplace_back();
@@ -173,6 +191,13 @@ uint32_t LoginQuery::role() const {
   uint32_t oid = 0;
   if (access_ == CatalogAccess::tables) std::from_chars(digits.data(), digits.data() + digits.size(), oid);
   return oid;
+}
+
+std::optional<ServerCapacity> LoginQuery::capacity(uint32_t pid) const {
+  const std::vector<int64_t>& row = connections_;
+  if (row.size() != connections_columns || row[own_pid] != pid || row[most_slots] <= 0) return std::nullopt;
+  return ServerCapacity{static_cast<int>(row[most_slots] - row[superuser_slots] - row[reserved_slots]),
+                        static_cast<int>(row[backends])};
 }
 
 void LoginQuery::read_start(SessionStart& start) const {

@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "pool/servers/server_limit.h"
 #include "pool/session/parameters.h"
 
 namespace pgdba::pool {
@@ -29,6 +30,7 @@ struct SessionStart {
   std::vector<Setting> parser;  // the settings of kParserSettings
   // Empty: there is no default.
   std::string transaction_recovery, restore_listen, client_connection_check_interval;
+  std::optional<ServerCapacity> capacity;  // nothing: it cannot be read
 };
 
 // The fingerprint that a pool has read last. A backend loads the defaults before its first query can read them, so
@@ -84,6 +86,8 @@ class LoginQuery {
   [[nodiscard]] bool has_short_default_timeout() const;
   [[nodiscard]] uint32_t role() const;  // its OID; 0: not known
   void read_start(SessionStart& start) const;
+  // Nothing if another pooler, which has limits of its own, has given the connection this process ID.
+  [[nodiscard]] std::optional<ServerCapacity> capacity(uint32_t pid) const;
 
   std::string error_state, error_message;  // empty: there was no error
   std::string idle_timeout;                // as in Pool
@@ -95,6 +99,7 @@ class LoginQuery {
   CatalogAccess access_;
   std::vector<std::vector<std::string>> rows_;
   std::vector<std::string> shown_, defaults_;
+  std::vector<int64_t> connections_;
 };
 
 }  // namespace pgdba::pool

@@ -15,6 +15,7 @@
 #include "pool/relay/internal_queries.h"
 #include "pool/servers/assignment.h"
 #include "pool/servers/cluster_state.h"
+#include "pool/servers/connection_slots.h"
 #include "pool/servers/connector.h"
 #include "pool/servers/preconnect.h"
 #include "pool/session/session_tracker.h"
@@ -25,6 +26,7 @@ void ServerVerifier::logged_in(Server& server) {
   --server.pool->connecting;
   server.state = ServerState::busy;
   server.transaction.ready('I');
+  use<ConnectionSlots>().arrived(server);
   if (server.arrival.witness_port != 0) return use<UnixSocketSwitch>().query_witness(server);
   if (!use<ServerKind>().identifies(server)) verify(server);
 }
@@ -71,6 +73,7 @@ void ServerVerifier::accepted(Server& server) {
   if (use<UnixSocketSwitch>().try_switch(server)) return;
   pool.times.crowded_at = 0;
   server.reported = server.login->welcome;
+  server.reset.initial.values = server.parameters->values;
   for (const auto& [name, value] : server.reported) {
     if (name == "server_encoding") server.traits.utf8 = value == "UTF8";
     if (name != "server_version") continue;
@@ -86,6 +89,7 @@ void ServerVerifier::accepted(Server& server) {
 void ServerVerifier::probe_done(Server& server) {
   Pool& pool = *server.pool;
   server.login->checked = pool.access.doubts_server = false;
+  if (!use<ConnectionSlots>().measured(server)) return;
   if (!pool.database->connect_query.empty()) {
     use<InternalQueries>().start(server, InternalQuery::connect_query, pool.database->connect_query);
     return;

@@ -7,8 +7,9 @@
 
 namespace pgdba::pool {
 
-class ServerVerifier : Component<Admission, Assignment, ConnectFailures, Connector, InternalQueries, LoginChecks,
-                                 Preconnector, Replication, ServerKind, SessionTracker, UnixSocketSwitch> {
+class ServerVerifier
+    : Component<Admission, Assignment, ConnectFailures, Connector, InternalQueries, LoginChecks, Preconnector,
+                Replication, ServerKind, SessionTracker, UnixSocketSwitch, ConnectionSlots> {
  public:
   using Component::Component;
   void logged_in(Server& server);

@@ -308,10 +308,29 @@ Step StatementRelay::parse_unnamed(Client& client, std::string_view message, siz
   return Step::taken;
 }
 
+// The error has to come from PostgreSQL, since it also ends a transaction. The `unread` bytes of the message are
+// relayed as they arrive, so they become the surplus of an empty Parse, which PostgreSQL rejects without another
+// effect.
+Step StatementRelay::refuse_parse(Server& server, size_t unread) {
+  constexpr std::string_view kEmptyWithSurplus("\0\0\0\0\0", 5);
+  char* head = use<Batch>().own(wire::kHeadSize);
+  head[0] = wire::frontend::parse;
+  wire::store_u32(head + 1, static_cast<uint32_t>(wire::kMinLength + kEmptyWithSurplus.size() + unread));
+  use<Batch>().own(kEmptyWithSurplus);
+  if (server.requests.skipping()) return Step::taken;
+  server.naming.refusal = {.severity = "ERROR",
+                           .sqlstate = "54000",
+                           .message = "a named prepared statement cannot be larger than 16 MB in this pool mode",
+                           .hint = "Pass large values as parameters, or use the unnamed statement."};
+  server.requests.push({Request::parse, Show::refused, {}, {}});
+  return Step::taken;
+}
+
 Step StatementRelay::rewrite_parse(Client& client, std::string_view message, size_t whole, char next) {
   Server& server = *client.server;
   if (message.size() > wire::kHeadSize && message[wire::kHeadSize] == 0)
     return parse_unnamed(client, message, whole, next);
+  if (client.rewrite && whole > kLongestNamedParse) return refuse_parse(server, whole - message.size());
   auto parsed = wire::parse_parse(message.substr(wire::kHeadSize));
   if (!parsed || !client.rewrite) return pass_parse(client, message, whole);
   const bool on_server = std::ranges::count(client.session.server_names, parsed->name) != 0;

@@ -9,6 +9,9 @@
 
 namespace pgdba::pool {
 
+// The text of a named statement is kept, so a longer Parse is refused.
+inline constexpr size_t kLongestNamedParse = 16 << 20;
+
 class StatementRelay : Component<BackendSignals, Batch, InternalRequests, RelayOutput, RequestRelay, SequenceValues,
                                  SessionTracker, StartupResets> {
  public:
@@ -42,6 +45,7 @@ class StatementRelay : Component<BackendSignals, Batch, InternalRequests, RelayO
   void describe_parsed(Server& server, const Statement& statement, std::string_view name);
   void prepare_for(Client& client, std::string name, const StatementRef& statement);
   void prepare_duplicate(Server& server, std::string name, const StatementRef& statement);
+  Step refuse_parse(Server& server, size_t unread);
   bool hand_over_statements(Client& client, const Traces& traces);
   Step restore_unnamed(Client& client);
   Step parse_unnamed(Client& client, std::string_view message, size_t whole, char next);

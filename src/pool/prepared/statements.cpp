@@ -39,7 +39,9 @@ std::shared_ptr<Statement> make_statement(std::string key, size_t body_size, sql
 // A ParameterDescription and the end of a Parse have the same format.
 void Statement::describe(size_t new_shape, std::string_view parameter_description) const {
   shape = new_shape;
-  if (parameter_description.size() > 2) typed_body = std::string(text()).append(1, '\0').append(parameter_description);
+  if (parameter_description.size() <= 2) return;
+  typed_body.reserve(text().size() + 1 + parameter_description.size());
+  typed_body.assign(text()).append(1, '\0').append(parameter_description);
 }
 
 bool is_unaffected_command(const Statement& statement, const ParserSettings& current) {
@@ -55,7 +57,9 @@ std::shared_ptr<Statement> make_unnamed(std::string_view body, std::shared_ptr<c
 
 StatementRef StatementTable::intern(std::string_view body, std::string_view scope, const std::shared_ptr<const ParserSettings>& parser,
                                     sql::Quoting quoting) {
-  std::string key = std::string(body).append(scope);
+  std::string key;
+  key.reserve(body.size() + scope.size() + (parser ? parser->key.size() + 2 : 0));  // growing would double a long text
+  key.append(body).append(scope);
   if (auto found = by_key_.find(key); found != by_key_.end()) return found->second;
   const bool depends = parser && depends_on_settings(body.substr(0, body.find('\0')));
   if (depends) {

@@ -73,16 +73,41 @@ void Evidence::restart_query() {
   query_ = unsent_;
 }
 
+void Evidence::committed() {
+  subject_.repeatable.reset();
+  next_query();
+}
+
+// Returns the names whose definitions have to be read first. Most databases have no object with such effects.
+std::vector<std::string> Evidence::find_external_effects(const Source& statements) {
+  const auto objects = definitions_.find(std::string(kExternalObjects));
+  if (objects == definitions_.end()) return {std::string(kExternalObjects)};
+  const bool exist = objects->second.read.behavior.external || objects->second.call.behavior.external;
+  Reach reach = reach_of(exist ? statements.references : subject_.calls, definitions_, kUnknownVersions);
+  acts_outside_ = reach.behavior.external || (exist && (reach.behavior.dynamic || statements.behavior.dynamic));
+  return acts_outside_ ? std::vector<std::string>() : std::move(reach.missing);
+}
+
 void Evidence::next_query() {
   constexpr int kMostQueries = 64;
   static const Versions kNone;
+  unsent_.reset();
+  query_.reset();
+  if (subject_.repeatable) {
+    const std::vector<std::string> missing = find_external_effects(*subject_.repeatable);
+    acts_outside_ = acts_outside_ || ++queries_ > kMostQueries;
+    if (acts_outside_) return;
+    if (!missing.empty()) {
+      query_ = unsent_ = CatalogQuery::for_definitions(subject_.server, missing);
+      return;
+    }
+    subject_.repeatable.reset();
+  }
   const Catalog* catalog = subject_.catalog.get();
   const bool provable = subject_.statements && !subject_.statements->behavior.may_write() && catalog != nullptr;
   References roots = subject_.calls;
   if (provable)
     roots.insert(roots.end(), subject_.statements->references.begin(), subject_.statements->references.end());
-  unsent_.reset();
-  query_.reset();
   if (!provable && roots.empty()) return;
   reach_ = reach_of(roots, definitions_, catalog != nullptr ? catalog->versions() : kNone);
   kinds_ = reach_.behavior.kinds;
@@ -100,7 +125,7 @@ void Evidence::prepare_proof(const Source& statements, const Catalog& catalog) {
   reach_ = reach_of(statements.references, definitions_, catalog.versions());
   const Behavior& behavior = reach_.behavior;
   if (!reach_.missing.empty() || behavior.may_write() || behavior.unverifiable) return;
-  if ((!subject_.standard_strings && behavior.caches_plans) || !catalog.predates(reach_, subject_.began_at)) return;
+  if ((!subject_.standard_strings && behavior.has_body) || !catalog.predates(reach_, subject_.began_at)) return;
   unsent_ = CatalogQuery::for_versions(subject_.server, catalog.versions().total);
   add_identities(reach_, catalog.versions());
 }

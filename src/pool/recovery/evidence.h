@@ -2,6 +2,7 @@
 //
 // Invariant: proves_read() is true only if nothing that the transaction's statements can reach is able to write, and
 // if all of that had the same versions before the transaction began as after its definitions were read.
+// acts_outside() is true if they can reach dblink, a foreign table or unknown code.
 #pragma once
 
 #include <memory>
@@ -27,6 +28,7 @@ class Evidence {
     References calls;                  // what they do to the session has to be known
     std::optional<Source> statements;  // whether they can write has to be known
     bool standard_strings = true;      // otherwise the bodies of functions are misread
+    std::optional<Source> repeatable;  // whether they can act outside the transaction has to be known
   };
   explicit Evidence(Subject subject);
 
@@ -36,12 +38,16 @@ class Evidence {
   void restart_query();
   // False: the query has failed, and can be sent again.
   bool answered();
+  // It has committed, so it will not run again.
+  void committed();
 
   [[nodiscard]] bool proves_read() const { return proves_read_; }
+  [[nodiscard]] bool acts_outside() const { return acts_outside_; }
   [[nodiscard]] uint32_t kinds() const { return kinds_; }  // of traces.h, as the definitions spell them out
 
  private:
   void next_query();
+  std::vector<std::string> find_external_effects(const Source& statements);
   void prepare_proof(const Source& statements, const Catalog& catalog);
 
   Subject subject_;
@@ -50,7 +56,7 @@ class Evidence {
   std::optional<CatalogQuery> query_, unsent_;
   int queries_ = 0;
   uint32_t kinds_ = 0;
-  bool proves_read_ = false;
+  bool proves_read_ = false, acts_outside_ = false;
 };
 
 }  // namespace pgdba::pool

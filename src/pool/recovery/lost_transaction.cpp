@@ -165,11 +165,18 @@ std::optional<LostTransaction> describe_loss(const Server& server, const Paramet
   lost.subject.began_at = guard.began_at;
   lost.subject.server = server.traits;
   lost.subject.standard_strings = space.parser_settings(*lost.parameters)->values[1] != "off";
-  if (lost.outcome == Outcome::presumed_read && guard.journal.complete()) {
-    const bool changes_parser = (server.left.traces.kinds & trace::parsing) != 0;
-    const sql::Quoting quoting =
-        changes_parser ? sql::Quoting::unknown : space.parser_settings(*lost.parameters)->quoting;
-    lost.subject.statements = source_of(requests_in_doubt(guard), lost.names_before, quoting, has_utf8_session(server));
+  const bool changes_parser = (server.left.traces.kinds & trace::parsing) != 0;
+  const sql::Quoting quoting =
+      changes_parser ? sql::Quoting::unknown : space.parser_settings(*lost.parameters)->quoting;
+  const auto statements_of = [&](std::string_view requests) {
+    return source_of(requests, lost.names_before, quoting, has_utf8_session(server));
+  };
+  if (lost.outcome == Outcome::presumed_read && guard.journal.complete())
+    lost.subject.statements = statements_of(requests_in_doubt(guard));
+  // Like the login checks, this needs the catalogs of real PostgreSQL.
+  if (lost.outcome != Outcome::completed && guard.access != Access::none && settings.check_logins) {
+    lost.subject.repeatable = statements_of(guard.journal.requests());
+    if (!guard.journal.complete()) lost.subject.repeatable->behavior.dynamic = true;
   }
   return lost;
 }

@@ -53,7 +53,9 @@ bool Orphans::response(Server& server, char type) {
     close(server, kClientLeft);
     return false;
   }
-  if (server.ours.hidden != 0) {
+  if (server.reset.pipeline.pending()) {
+    if (type == wire::backend::command_complete && server.reset.pipeline.completed()) --server.ours.hidden;
+  } else if (server.ours.hidden != 0) {
     if (type == wire::backend::ready_for_query) --server.ours.hidden;
   } else if (type == wire::backend::ready_for_query) {
     server.requests.ready();

@@ -13,6 +13,20 @@ constexpr int kInquiryAttempts = 3;
 
 }  // namespace
 
+bool is_error_or_warning(const wire::Message& message) {
+  if (message.type != wire::backend::error_response && message.type != wire::backend::notice_response) return false;
+  const auto fields = wire::parse_error_response(message.body);
+  return !fields || !fields->sqlstate.starts_with("00");
+}
+
+bool raised_in(std::string_view body, std::string_view routine) {
+  constexpr std::string_view kField("\0R", 2);
+  const size_t at = body.find(kField);
+  if (at == std::string_view::npos) return false;
+  body.remove_prefix(at + kField.size());
+  return body.substr(0, body.find('\0')) == routine;
+}
+
 Recovery::Recovery(LostTransaction lost, const Rules& rules)
     : lost_(std::move(lost)), rules_(rules), evidence_(std::move(lost_.subject)) {
   if (evidence_->complete()) weigh_evidence();
@@ -75,6 +89,7 @@ std::string Recovery::inquiry(std::string_view starts) {
 void Recovery::weigh_evidence() {
   const uint32_t kinds = evidence_->kinds();
   const bool proven = evidence_->proves_read() || !rules_.proven_read;
+  if (evidence_->acts_outside()) lost_.outcome = Outcome::unknown;
   evidence_.reset();
   holds_objects_ = (kinds & ((trace::objects & ~trace::channel) | trace::irreversible | trace::deallocates)) != 0;
   holds_transaction_lock_ = (kinds & trace::unrepeatable) != 0;
@@ -110,15 +125,13 @@ void Recovery::read_status(const std::optional<std::string>& status) {
     lost_.outcome = Outcome::unknown;
 }
 
-// A commit whose wait for the standbys is canceled succeeds with a warning.
 void Recovery::inquiry_message(const wire::Message& message) {
   if (lost_.outcome != Outcome::commit_sent) {
     evidence_->read(message);
   } else if (message.type == wire::backend::data_row) {
     if (const auto values = wire::parse_data_row(message.body)) row_ = {values->begin(), values->end()};
-  } else if (message.type == wire::backend::error_response || message.type == wire::backend::notice_response) {
-    const auto fields = wire::parse_error_response(message.body);
-    if (!fields || !fields->sqlstate.starts_with("00")) row_.clear();
+  } else if (is_error_or_warning(message)) {
+    row_.clear();
   }
 }
 
@@ -134,6 +147,10 @@ bool Recovery::inquiry_answered() {
     lost_.outcome = Outcome::completed;
   else
     read_status(row[0]);
+  if (lost_.outcome == Outcome::completed && evidence_) {
+    evidence_->committed();
+    if (evidence_->complete()) weigh_evidence();
+  }
   return row[0] != "in progress";
 }
 

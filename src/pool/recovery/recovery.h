@@ -2,9 +2,9 @@
 //
 // Invariants: a transaction that may have written is repeated, or reported as failed, only when it certainly did not
 // commit. It is reported as committed only when the synchronous standbys have it. It is repeated at most once, and not
-// if it was interrupted or may have caused the crash. The repetition of a read that may have committed does not commit
-// a write, even if the evidence was wrong, wherever the pooler reads transaction IDs. The client receives no byte
-// twice, and none of a repetition whose earlier results differ.
+// if it was interrupted, may have caused the crash, or can have acted outside the transaction. The repetition of a read
+// that may have committed does not commit a write, even if the evidence was wrong, wherever the pooler reads
+// transaction IDs. The client receives no byte twice, and none of a repetition whose earlier results differ.
 #pragma once
 
 #include <optional>
@@ -21,6 +21,18 @@ namespace pgdba::pool {
 inline constexpr std::string_view kSynchronousCommit =
     "BEGIN READ WRITE;SET LOCAL synchronous_commit=on;SET LOCAL client_min_messages=warning;"
     "SELECT pg_catalog.lo_unlink(pg_catalog.lo_create(0));COMMIT";
+// Such a commit succeeds with a warning if its wait is canceled.
+bool is_error_or_warning(const wire::Message& message);
+
+// The routine in which PostgreSQL waits for the standbys. Messages are translated, but the names of routines are not.
+inline constexpr std::string_view kStandbyWait = "SyncRepWaitForLSN";
+// `body` is that of an ErrorResponse or NoticeResponse.
+bool raised_in(std::string_view body, std::string_view routine);
+
+// How long the outcome of a commit may stay unknown.
+inline Micros inquiry_limit(const Settings& settings) {
+  return settings.failover_hold_timeout.count() != 0 ? settings.failover_hold_timeout : Micros(30s);
+}
 
 class Recovery {
  public:

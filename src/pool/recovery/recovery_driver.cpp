@@ -10,6 +10,9 @@
 #include "pool/relay/dispatcher.h"
 #include "pool/relay/internal_queries.h"
 #include "pool/servers/assignment.h"
+#include "pool/servers/connection_slots.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/queue_order.h"
 #include "pool/servers/worker_sharing.h"
 #include "pool/session/session_tracker.h"
 #include "wire/pg_build.h"
@@ -22,7 +25,7 @@ using Phase = Recovery::Phase;
 
 // After a crash, the server's other backends exit and its agent reports the cause within this time.
 constexpr Micros kAfterCrash = 500ms;
-constexpr Micros kBetweenInquiries = 100ms, kDefaultInquiryLimit = 30s;
+constexpr Micros kBetweenInquiries = 100ms;
 
 constexpr CloseReason kSuspected{.sqlstate = "08006",
                                  .text =
@@ -32,10 +35,6 @@ constexpr CloseReason kScriptStopped{.sqlstate = "08006",
                                      .text = "server connection lost: the transaction was rolled back"};
 constexpr CloseReason kSessionLost{.sqlstate = "08006",
                                    .text = "server connection lost: the state of this session cannot be restored"};
-
-bool raised_in(std::string_view body, std::string_view routine) {
-  return body.find(std::string("\0R", 2).append(routine).append(1, '\0')) != std::string_view::npos;
-}
 
 void set_names(Session& session, const StatementNames& names) {
   session.statements = std::make_unique<ClientStatements>(names.named);
@@ -54,8 +53,8 @@ bool continues_normally(const Recovery& recovery) {
 
 }  // namespace
 
-// Message texts are translated, but the names of routines are not. pg_terminate_backend() and a fast shutdown produce
-// the same message, which counts as a loss only while the primary is being changed.
+// pg_terminate_backend() and a fast shutdown produce the same message, which counts as a loss only while the primary is
+// being changed.
 std::optional<LossCause> RecoveryDriver::announced_loss(Server& server, std::string_view body) const {
   const auto fields = wire::parse_error_response(body);
   if (!fields || server.client == nullptr || use<CommitGuard>().mode_of(*server.client) == RecoveryMode::off) return {};
@@ -64,7 +63,7 @@ std::optional<LossCause> RecoveryDriver::announced_loss(Server& server, std::str
   if (raised_in(body, "quickdie")) return LossCause::crash;
   const bool fatal = fields->severity == "FATAL";
   if (fatal && !raised_in(body, "ProcessInterrupts")) return LossCause::crash;  // the postmaster has exited
-  if (!fatal && !raised_in(body, "SyncRepWaitForLSN")) return {};
+  if (!fatal && !raised_in(body, kStandbyWait)) return {};
   if (held(*server.pool)) return LossCause::shutdown;
   server.parting.terminated = true;
   return {};
@@ -201,7 +200,29 @@ void RecoveryDriver::close(Client& client, const CloseReason& reason) {
   use<Closer>().close_client(client, silent ? reason : in_doubt ? kCommitUnknown : lost_again ? kSessionLost : reason);
 }
 
+// The primary is available, and other clients have the servers.
+bool RecoveryDriver::waits_behind_others(const Client& client) const {
+  const Pool& pool = *client.pool;
+  const bool reachable = pool.failure ? pool.failure->sqlstate == "53300" : pool.connecting == 0;
+  return client.state == ClientState::waiting && may_assign(pool) && reachable;
+}
+
+void RecoveryDriver::move_ahead(Client& client) {
+  if (client.dead || client.state != ClientState::waiting || !goes_first(client)) return;
+  Pool& pool = *client.pool;
+  client.queue.unlink();
+  pool.waiting.insert(std::ranges::find_if_not(pool.waiting, goes_first), client);
+  use<Assignment>().serve_queue(pool);
+  ConnectionSlots::reconsider(pool);
+  use<Connector>().open_servers(pool);
+}
+
 void RecoveryDriver::progress() {
+  for (Client* client : clients_) {
+    if (waits_behind_others(*client))
+      client->recovery->progress.since += now() - std::max(progressed_at_, client->request_at);
+  }
+  progressed_at_ = now();
   for (bool changed = true; changed;) {
     changed = false;
     // Closed clients are freed only afterwards.
@@ -225,7 +246,7 @@ bool RecoveryDriver::advance(Client& client) {
     }
     case Phase::decide: decide(client); return true;
     case Phase::inquiry:
-      if (!over(progress.since, now(), hold.count() != 0 ? hold : kDefaultInquiryLimit)) return false;
+      if (!over(progress.since, now(), inquiry_limit(settings_))) return false;
       if (hold.count() == 0 && client.server == nullptr) return false;
       use<Closer>().close_client(client, kSessionLost);
       return true;
@@ -257,7 +278,8 @@ void RecoveryDriver::decide(Client& client) {
   const Recovery::Action action = recovery.next_action();
   if (action == Recovery::Action::inquire) {
     recovery.progress.phase = Phase::inquiry;
-    return use<Assignment>().request_server(client, {});
+    use<Assignment>().request_server(client, {});
+    return move_ahead(client);
   }
   if (action == Recovery::Action::disconnect) {
     const bool stops_script = lost.ignores_errors && recovery.rolled_back();
@@ -290,6 +312,7 @@ void RecoveryDriver::run(Client& client, std::string_view requests) {
   if (client.server != nullptr) client.server->guard.complex = true;
   client.held.append(requests);
   use<Dispatcher>().client_input(client, {});
+  move_ahead(client);
 }
 
 // True: the session's objects are being created.
@@ -384,6 +407,7 @@ void RecoveryDriver::resume(Client& client) {
     return;
   want_input(client, server == nullptr || !server->backlog);
   if (!client.held.empty()) use<Dispatcher>().client_input(client, {});
+  move_ahead(client);
 }
 
 bool RecoveryDriver::ends_server(Server& server, const wire::Message& message) {

@@ -1,7 +1,8 @@
 // Takes clients off lost servers and carries out the steps that their Recovery decides.
 //
 // Invariants: while a client has a Recovery, none of its new requests reaches a server. A client that is disconnected
-// meanwhile, for whatever reason, first receives a success that is known, or 08007 if the outcome is not.
+// meanwhile, for whatever reason, first receives a success that is known, or 08007 if the outcome is not. It gets
+// the next free server of its pool, and the time until one is free does not count against failover_hold_timeout.
 #pragma once
 
 #include "pool/component.h"
@@ -14,7 +15,7 @@ inline constexpr std::string_view kFailedBlock =
     "BEGIN;SELECT 'pgdba: transaction lost with its server'::pg_catalog.int4";
 
 class RecoveryDriver : Component<Assignment, Closer, CommitGuard, Dispatcher, InternalQueries, SessionTracker,
-                                 StatementRelay, WorkerSharing> {
+                                 StatementRelay, WorkerSharing, Connector> {
  public:
   using Component::Component;
   // Closes the server and begins to recover its client. False: recovery does not apply, and nothing has changed.
@@ -42,6 +43,8 @@ class RecoveryDriver : Component<Assignment, Closer, CommitGuard, Dispatcher, In
   void leave_server(Client& client, std::string_view why);
   bool advance(Client& client);
   void decide(Client& client);
+  void move_ahead(Client& client);
+  [[nodiscard]] bool waits_behind_others(const Client& client) const;
   void run(Client& client, std::string_view requests);
   bool restores(Client& client);
   void repeat(Client& client);
@@ -53,6 +56,7 @@ class RecoveryDriver : Component<Assignment, Closer, CommitGuard, Dispatcher, In
   void resume(Client& client);
 
   std::vector<Client*> clients_;
+  TimePoint progressed_at_ = 0;
 };
 
 }  // namespace pgdba::pool

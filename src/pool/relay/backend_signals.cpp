@@ -7,6 +7,7 @@
 #include "base/sql_lexer.h"
 #include "base/text.h"
 #include "pool/registry.h"
+#include "pool/relay/canceled_commits.h"
 #include "pool/relay/dispatcher.h"
 #include "pool/servers/assignment.h"
 #include "pool/servers/connector.h"
@@ -130,6 +131,7 @@ void BackendSignals::hold(Hold request) {
 
 void BackendSignals::answer(Hold& hold, uint32_t backend) {
   hold.answered = true;
+  if (backend != 0) CanceledCommits::signal_begins(*hold.target->server);
   host_.post_to_worker(hold.caller_worker, [call = hold.call, pid = hold.pid, backend](WorkerTargets there) {
     there.signals.answered(call, pid, backend);
   });
@@ -139,7 +141,8 @@ void BackendSignals::progress() {
   for (Hold& hold : holds_) {
     if (hold.answered) continue;
     const Server* server = hold.target->server;
-    const bool ready = server != nullptr && server->internal_query == InternalQuery::none && server->ours.hidden == 0 &&
+    const bool ready = server != nullptr && server->internal_query == InternalQuery::none &&
+                       !runs_hidden_query(*server) &&
                        (server->requests.empty() || over(server->since, now(), kStatementStarts));
     if (ready)
       answer(hold, server->address == hold.address ? server->key.pid : 0);
@@ -172,6 +175,7 @@ void BackendSignals::let_go(Client& target, bool abandoned) {
     server->close_when_free = true;
     server->close_reason = "a signal may still reach it";
   }
+  if (server != nullptr) CanceledCommits::signal_ended(*server, !abandoned);
   if (target.session.signal_holds != 0) return;
   if (server == nullptr || target.session_mode || target.replication) {
     use<SessionTracker>().count_pins(target, target.session.pins & ~trace::signaled);

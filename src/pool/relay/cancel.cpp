@@ -6,6 +6,7 @@
 #include "pool/closer.h"
 #include "pool/login/client_login.h"
 #include "pool/recovery/recovery_driver.h"
+#include "pool/relay/canceled_commits.h"
 #include "pool/relay/dispatcher.h"
 #include "pool/servers/assignment.h"
 #include "pool/servers/worker_sharing.h"
@@ -121,12 +122,17 @@ void CancelRequests::cancel_server(Server& server, Client* requester) {
     server.cancel_again = true;
   }
   if (server.being_canceled) return;
-  if (server.ours.hidden != 0) {  // it would hit the internal Query that runs first
+  if (runs_hidden_query(server)) {
     if (requester != nullptr) requester->login->cancel_sent = false;
     server.cancel_again = true;
     return;
   }
+  send_to_backend(server);
+}
+
+void CancelRequests::send_to_backend(Server& server) {
   server.being_canceled = true;
+  CanceledCommits::signal_begins(server);
   host_.send_cancel(server);
 }
 
@@ -135,8 +141,7 @@ void CancelRequests::send_late_cancels(Server& server) {
   for (Client& requester : cancelers_) {
     if (requester.login->cancels == server.id) requester.login->cancel_sent = true;
   }
-  server.being_canceled = true;
-  host_.send_cancel(server);
+  send_to_backend(server);
 }
 
 // Drops a request that has not been sent, up to the point at which PostgreSQL would send ReadyForQuery.
@@ -169,6 +174,7 @@ void CancelRequests::cancel_waiting(Client& client) {
 void CancelRequests::cancel_sent(Server& server, bool delivered) {
   if (server.dead || !server.being_canceled) return;
   server.being_canceled = false;
+  CanceledCommits::signal_ended(server, delivered);
   bool again = std::exchange(server.cancel_again, false);
   for (auto at = cancelers_.begin(); at != cancelers_.end();) {
     Client& requester = *at;
@@ -182,8 +188,7 @@ void CancelRequests::cancel_sent(Server& server, bool delivered) {
   }
   if (server.client != nullptr) {
     if (again && server.internal_query == InternalQuery::none && !server.requests.empty()) {
-      server.being_canceled = true;
-      host_.send_cancel(server);
+      send_to_backend(server);
       return;
     }
     if (again) end_cancels(server.id);

@@ -32,6 +32,7 @@ class CancelRequests : Component<Assignment, Closer, Dispatcher, RecoveryDriver,
   uint64_t new_cancel_key(Client& client);
   void wait_for_cancel(Client& requester);
   void cancel_server(Server& server, Client* requester);
+  void send_to_backend(Server& server);
   void cancel_waiting(Client& client);
 
   std::unordered_map<uint64_t, Client*> keys_;

@@ -7,6 +7,7 @@
 #include "pool/login/server_login.h"
 #include "pool/recovery/orphans.h"
 #include "pool/recovery/recovery_driver.h"
+#include "pool/relay/canceled_commits.h"
 #include "pool/relay/internal_queries.h"
 #include "pool/relay/request_relay.h"
 #include "pool/relay/response_relay.h"
@@ -37,6 +38,7 @@ void Dispatcher::client_input(Client& client, std::string_view bytes) {
   if (!client.dead && client.state == ClientState::console) done += host_.console_input(client, bytes.substr(done));
   if (!client.dead && client.state == ClientState::idle) done += idle_input(client, bytes.substr(done));
   if (!client.dead && client.state == ClientState::active && client.server->internal_query == InternalQuery::none) {
+    if (client.server->copying) client.server->copied_at = now();
     done += use<RequestRelay>().forward(client, bytes.substr(done));
   }
   if (!client.dead) keep_rest(client, joined, bytes, done);
@@ -119,10 +121,14 @@ void Dispatcher::server_input(Server& server, std::string_view bytes) {
   } else if (server.internal_query != InternalQuery::none) {
     done = use<InternalQueries>().responses(server, bytes);
   } else if (server.client != nullptr) {
+    if (server.copying) server.copied_at = now();
     if (server.ours.hidden != 0) [[unlikely]]
       done = use<SessionSettings>().hidden_responses(server, bytes);
-    if (!server.dead && server.ours.hidden == 0)
+    if (!server.dead && server.ours.hidden == 0 && !server.overlap.active())
       done += use<ResponseRelay>().forward(server, {bytes.data() + done, bytes.size() - done});
+    // The relay stops at a warning that activates the overlap.
+    if (done < bytes.size() && server.overlap.active() && !server.dead && server.ours.hidden == 0) [[unlikely]]
+      done += use<CanceledCommits>().forward(server, bytes.substr(done));
   } else {
     done = use<InternalQueries>().idle_responses(server, bytes);
   }

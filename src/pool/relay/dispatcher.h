@@ -7,8 +7,8 @@
 
 namespace pgdba::pool {
 
-class Dispatcher : Component<Assignment, ClientAuthenticator, Closer, InternalQueries, Orphans, RecoveryDriver,
-                             RequestRelay, ResponseRelay, ServerAuthenticator, SessionSettings> {
+class Dispatcher : Component<Assignment, CanceledCommits, ClientAuthenticator, Closer, InternalQueries, Orphans,
+                             RecoveryDriver, RequestRelay, ResponseRelay, ServerAuthenticator, SessionSettings> {
  public:
   using Component::Component;
   void client_input(Client& client, std::string_view bytes);

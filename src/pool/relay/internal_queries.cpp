@@ -1,6 +1,7 @@
 #include "pool/relay/internal_queries.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "pool/catalog/catalog_reader.h"
 #include "pool/closer.h"
@@ -9,6 +10,7 @@
 #include "pool/login/server_kind.h"
 #include "pool/login/server_verifier.h"
 #include "pool/login/unix_socket.h"
+#include "pool/recovery/commit_confirmer.h"
 #include "pool/recovery/recovery.h"
 #include "pool/recovery/recovery_driver.h"
 #include "pool/relay/output.h"
@@ -16,6 +18,8 @@
 #include "pool/relay/response_relay.h"
 #include "pool/servers/assignment.h"
 #include "pool/servers/replica_reads.h"
+#include "pool/session/placeholders.h"
+#include "pool/session/session_reset.h"
 #include "pool/session/session_settings.h"
 #include "pool/session/session_tracker.h"
 #include "wire/pg_build.h"
@@ -33,6 +37,7 @@ bool unasked(char type) {
 
 void read_result(Server& server, char type, std::string_view body) {
   if (server.reading) return server.reading->query.read({type, body});
+  if (server.confirmation) return CommitConfirmer::read(server, {type, body});
   if (type != wire::backend::data_row) return;
   if (server.internal_query == InternalQuery::session) server.left.query->read_row(body);
   if (server.internal_query == InternalQuery::login) server.login_query->read_row(body);
@@ -64,6 +69,8 @@ void InternalQueries::finished(Server& server) {
   server.internal_query = InternalQuery::none;
   if (kind == InternalQuery::parameters) {
     Client& client = *server.client;
+    if (!std::exchange(server.ours.refusal, {}).empty())
+      return use<Assignment>().requeue(client);  // with one setting fewer
     use<SessionSettings>().settings_fit(server);
     if (held(*server.pool))
       use<Assignment>().requeue(client);
@@ -71,6 +78,7 @@ void InternalQueries::finished(Server& server) {
       use<Assignment>().resume(client);
     return;
   }
+  if (kind == InternalQuery::handover) return use<SessionReset>().query_answered(server);
   if (kind == InternalQuery::verify)
     return server.arrival.witness_port != 0 ? use<UnixSocketSwitch>().witness_answered(server)
                                             : use<ServerVerifier>().verify_answered(server);
@@ -80,6 +88,7 @@ void InternalQueries::finished(Server& server) {
   if (kind == InternalQuery::session) return use<SessionTracker>().session_known(server);
   if (kind == InternalQuery::position) return use<ReplicaReads>().position_answered(server);
   if (kind == InternalQuery::inquiry) return use<RecoveryDriver>().inquiry_answered(server);
+  if (kind == InternalQuery::confirmation) return use<CommitConfirmer>().answered(server);
   if (kind == InternalQuery::login) return use<LoginChecks>().answered(server);
   if (kind == InternalQuery::check) server.check.used = false;
   if (kind == InternalQuery::reset) server.left.unclean = false;
@@ -92,6 +101,7 @@ void InternalQueries::finished(Server& server) {
 
 void InternalQueries::failed(Server& server, std::string_view error_body) {
   if (server.internal_query == InternalQuery::identify) return use<ServerKind>().rejected(server, error_body);
+  if (server.internal_query == InternalQuery::handover) return use<SessionReset>().query_failed(server, error_body);
   const auto fields = wire::parse_error_response(error_body);
   const std::string said = fields ? ": " + std::string(fields->message) : std::string();
   const std::string why = "internal query failed" + said;
@@ -146,7 +156,8 @@ size_t InternalQueries::idle_responses(Server& server, std::string_view in) {
     if (in.size() - done < size) return done;
     if (type == wire::backend::parameter_status)
       use<ResponseRelay>().on_parameter(server, in.substr(done + wire::kHeadSize, size - wire::kHeadSize));
-    if (type == wire::backend::notification_response && server.client != nullptr)
+    if (type == wire::backend::notification_response && server.internal_query == InternalQuery::session &&
+        server.client != nullptr)
       use<RelayOutput>().send_notification(server, in.substr(done, size));
     done += size;
   }
@@ -157,6 +168,15 @@ size_t InternalQueries::idle_responses(Server& server, std::string_view in) {
 bool InternalQueries::survives_error(Server& server, std::string_view message) {
   const std::string_view body = message.substr(wire::kHeadSize);
   const wire::ErrorFields fields = wire::parse_error_response(body).value_or(wire::ErrorFields{});
+  if (server.internal_query == InternalQuery::parameters) {
+    const std::string notice =
+        drop_rejected_placeholder(parameters_, server.client->session, fields.sqlstate, fields.message);
+    if (!notice.empty()) {
+      send(*server.client, notice);
+      server.ours.refusal = fields.message;
+      return true;
+    }
+  }
   if (server.internal_query == InternalQuery::session) {
     if (!server.reading) server.left.query->read_error(fields.sqlstate);
     if (fields.severity != "FATAL" || server.client == nullptr) return true;
@@ -207,7 +227,8 @@ size_t InternalQueries::responses(Server& server, std::string_view in) {
     if (type == wire::backend::parameter_status) use<ResponseRelay>().on_parameter(server, body);
     if (type == wire::backend::command_complete) use<ResponseRelay>().on_complete_tag(server, body);
     // The client may have just run LISTEN.
-    if (type == wire::backend::notification_response && server.client != nullptr)
+    if (type == wire::backend::notification_response && server.internal_query == InternalQuery::session &&
+        server.client != nullptr)
       use<RelayOutput>().send_notification(server, in.substr(done - size, size));
     read_result(server, type, body);
     if (type == wire::backend::error_response && !survives_error(server, in.substr(done - size, size)))

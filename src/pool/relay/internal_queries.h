@@ -8,9 +8,9 @@
 
 namespace pgdba::pool {
 
-class InternalQueries : Component<Assignment, CatalogReader, Closer, ConnectFailures, LoginChecks, RecoveryDriver,
-                                  RelayOutput, ReplicaReads, ResponseRelay, ServerKind, ServerVerifier, SessionSettings,
-                                  SessionTracker, UnixSocketSwitch> {
+class InternalQueries : Component<Assignment, CatalogReader, Closer, CommitConfirmer, ConnectFailures, LoginChecks,
+                                  RecoveryDriver, RelayOutput, ReplicaReads, ResponseRelay, ServerKind, ServerVerifier,
+                                  SessionReset, SessionSettings, SessionTracker, UnixSocketSwitch> {
  public:
   using Component::Component;
   void start(Server& server, InternalQuery kind, std::string_view sql);

@@ -26,6 +26,7 @@ void RelayOutput::emit_fakes(Client& client) {
 
 void RelayOutput::flush_to_client(Client& client) {
   if (answers_.empty()) return;
+  client.server->reset.repeatable = false;
   send_responses(client, answers_);
   // A client whose requests need no server is slowed down only by its own backlog.
   if (client.backlog) want_input(client, false);

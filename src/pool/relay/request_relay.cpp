@@ -7,6 +7,7 @@
 #include "pool/closer.h"
 #include "pool/prepared/statement_relay.h"
 #include "pool/recovery/commit_guard.h"
+#include "pool/recovery/journal.h"
 #include "pool/recovery/query_block.h"
 #include "pool/relay/backend_signals.h"
 #include "pool/relay/batch.h"
@@ -15,7 +16,7 @@
 #include "pool/relay/relay_text.h"
 #include "pool/servers/routing.h"
 #include "pool/session/sequence_values.h"
-#include "pool/session/session_settings.h"
+#include "pool/session/session_reset.h"
 #include "pool/session/session_tracker.h"
 #include "pool/session/startup_resets.h"
 #include "wire/pg_build.h"
@@ -79,14 +80,13 @@ bool RequestRelay::waits_for_names(Client& client) {
   if ((client.session_mode || client.session.pins != 0) && starts_here && use<Routing>().session_waits(client, {cursor.at, cursor.have()})) return false;
   client.request_at = now();
   if (server.transaction.status() == 'I') client.transaction_at = now();
+  if (server.reset.due) use<SessionReset>().send_pipeline(server);
   if (!server.ours.preface.empty() && server.ours.hidden == 0) [[unlikely]] {
     use<Batch>().pass(server.ours.preface);
     ++server.ours.hidden;
   }
-  if (server.left.foreign_plans) [[unlikely]] use<SessionSettings>().discard_plans(server);
   // A client that may call lastval() starts without another client's values: no text shows whether an INSERT uses a sequence.
-  if (server.left.stranger && (client.session.asks_sequences || (server.left.drawn && use<SequenceValues>().expects_call(client))))
-      [[unlikely]] {
+  if (server.left.stranger && client.session.asks_sequences) [[unlikely]] {
     if (starts_here && client.pass == 0 && server.requests.clean()) use<SequenceValues>().discard(server);
   }
   return true;
@@ -144,7 +144,7 @@ Step RequestRelay::take_traced_query(Client& client, MessageCursor& cursor, Step
   const bool whole = cursor.whole();
   const std::string_view text = text_of(cursor.seen());
   Traces traces = traces_of(text, !whole, quoting_of(parameters_, server));
-  if (whole && use<SessionTracker>().refuses(client, traces)) {
+  if (whole && (use<SessionTracker>().refuses(client, traces) || use<StartupResets>().refuses(client, text, traces))) {
     use<InternalRequests>().append_query("statement refused by the pooler");  // PostgreSQL's syntax error also aborts the transaction
     server.requests.push(Request::query, Show::refused);
     server.guard.lose_track();
@@ -153,7 +153,7 @@ Step RequestRelay::take_traced_query(Client& client, MessageCursor& cursor, Step
   if (client.rewrite && step == Step::passed && whole && !traces.statements.empty()) {
     if (const Step names = use<StatementRelay>().query_names_statements(client, traces); names != Step::passed) return names;
   }
-  if (!use<StartupResets>().ready_for_query(client, text, traces)) return Step::incomplete;
+  if (!use<StartupResets>().ready_for_query(client, traces)) return Step::incomplete;
   const bool signals = whole && (traces.kinds & trace::signals) != 0;
   const auto translated = signals ? use<BackendSignals>().translate(client, text, {}) : std::nullopt;
   const bool changed = translated && translated->text != text;
@@ -254,9 +254,11 @@ size_t RequestRelay::forward(Client& client, std::string_view in) {
       return in.size();
     }
     cursor.size = size_t{length} + 1;
+    if (client.server->reset.holds_input && use<SessionReset>().holds(client, *cursor.at)) [[unlikely]] break;
     const Step step = take_request(client, cursor);
     if (step == Step::lost) return in.size();
     if (step == Step::incomplete) break;
+    if (ResetState& reset = client.server->reset; reset.pipeline.pending() && ends_batch(*cursor.at)) reset.holds_input = true;
     const size_t taken = cursor.seen().size();
     client.pass = static_cast<uint32_t>(cursor.size - taken);
     cursor.at += taken;
@@ -270,6 +272,7 @@ size_t RequestRelay::forward(Client& client, std::string_view in) {
   use<Batch>().pass(cursor.run, cursor.at);
   use<RelayOutput>().flush_to_server(*client.server);
   const auto done = static_cast<size_t>(cursor.at - in.data());
+  if (client.server->reset.pipeline.pending()) SessionReset::note_requests(*client.server, {in.data(), done});
   if (GuardedTransaction& guard = client.server->guard; guard.active()) {
     guard.journal.add({in.data(), done}, settings_.transaction_recovery_size);
     if (!guard.deferred.empty()) [[unlikely]] use<QueryBlock>().send_deferred(*client.server);
@@ -327,7 +330,8 @@ Step RequestRelay::rewrite_named(Client& client, MessageCursor& cursor) {
     step = use<StatementRelay>().rewrite_bind(client, message, cursor.size);
   } else if (type == wire::frontend::parse) {
     const bool unnamed = message.size() > wire::kHeadSize && message[wire::kHeadSize] == 0;
-    if (cursor.whole() || ((unnamed || !client.rewrite) && cursor.size > kCollectText && cursor.have() >= kSeenOfQuery)) {
+    const size_t collected = unnamed || !client.rewrite ? kCollectText : kLongestNamedParse;
+    if (cursor.whole() || (cursor.size > collected && cursor.have() >= kSeenOfQuery)) {
       step = use<StatementRelay>().rewrite_parse(client, message, cursor.size, cursor.have() > cursor.size ? cursor.at[cursor.size] : '\0');
     }
   } else if (cursor.whole()) {

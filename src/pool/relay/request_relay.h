@@ -9,9 +9,8 @@
 
 namespace pgdba::pool {
 
-class RequestRelay
-    : Component<BackendSignals, Batch, Closer, CommitGuard, InternalRequests, QueryBlock, RelayOutput, Routing,
-                SequenceValues, SessionSettings, SessionTracker, StartupResets, StatementRelay> {
+class RequestRelay : Component<BackendSignals, Batch, Closer, CommitGuard, InternalRequests, QueryBlock, RelayOutput,
+                               Routing, SequenceValues, SessionReset, SessionTracker, StartupResets, StatementRelay> {
  public:
   using Component::Component;
   // True: the client waits for the outstanding responses, which determine the server's prepared statements.

@@ -32,6 +32,7 @@ std::vector<Request> Requests::of_client() const {
 
 Requests::Failed Requests::error() {
   Failed failed;
+  after_query_ = false;
   surplus_ += passed_over_;
   passed_over_ = 0;
   if (count_ == 0) return failed;

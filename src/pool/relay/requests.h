@@ -75,6 +75,8 @@ class Requests {
   // The client has bound or executed a portal since its last Sync or Query.
   [[nodiscard]] bool unsynced_portal() const { return unsynced_ && used_portal_; }
   [[nodiscard]] bool in_copy() const { return in_copy_; }
+  // The next response is that of a Sync, and the server has begun no command since its last Query or FunctionCall.
+  [[nodiscard]] bool syncs_after_query() const { return after_query_ && count_ != 0 && request_of(ring_[first_]) == Request::sync; }
   [[nodiscard]] bool has_batch_end() const;
   // The requests for which the client expects an answer.
   [[nodiscard]] std::vector<Request> of_client() const;
@@ -140,6 +142,7 @@ class Requests {
       return true;
     }
     const bool shown = show_of(head) != Show::hide;
+    after_query_ = after_query_ && request_of(head) == Request::close;
     pop();
     return shown;
   }
@@ -165,6 +168,7 @@ class Requests {
       const Request head = request_of(ring_[first_]);
       pop();
       if (ends_batch(head)) {
+        after_query_ = head != Request::sync;
         if (count_ == 0) unsynced_ = false;
         return true;
       }
@@ -235,6 +239,7 @@ class Requests {
   bool skipping_ = false;
   bool in_copy_ = false;      // also for a client that does not know yet that it has failed: up to its next request
   bool used_portal_ = false;
+  bool after_query_ = false;
   bool unsynced_ = false;     // something was sent that only a Sync ends
   bool answered_ = false;     // something of a Query's answer has come
   uint32_t ends_ = 0;         // copy_end entries in the ring, never at its head

@@ -10,8 +10,10 @@
 #include "pool/prepared/statement_relay.h"
 #include "pool/recovery/commit_guard.h"
 #include "pool/recovery/query_block.h"
+#include "pool/recovery/recovery.h"
 #include "pool/recovery/recovery_driver.h"
 #include "pool/relay/batch.h"
+#include "pool/relay/canceled_commits.h"
 #include "pool/relay/dispatcher.h"
 #include "pool/relay/internal_queries.h"
 #include "pool/relay/output.h"
@@ -44,9 +46,21 @@ ResponseRelay::Response ResponseRelay::flush_and_close(Server& server, MessageCu
   return Response::lost;
 }
 
+// From version 18 on, a Query behind an Execute can leave the pipeline's transaction open. A Sync that follows directly
+// reports an idle session without committing, and the backend's next command fails.
+ResponseRelay::Response ResponseRelay::abandon_block(Server& server, MessageCursor& cursor) {
+  constexpr CloseReason kNotCommitted{
+      .sqlstate = "0A000", .text = "a simple query between Execute and Sync is not supported by this server: the transaction was rolled back"};
+  use<Batch>().pass_before(cursor);
+  use<RelayOutput>().send_batch(*server.client);
+  use<Closer>().close_client(*server.client, server.requests.size() == 1 ? kNotCommitted : kCommitUnknown);
+  return Response::lost;
+}
+
 [[gnu::always_inline]] inline ResponseRelay::Response ResponseRelay::take_ready(Server& server, MessageCursor& cursor) {
   Client& client = *server.client;
   Requests& requests = server.requests;
+  if (server.transaction.status() == 'T' && cursor.body() == "I" && requests.syncs_after_query()) [[unlikely]] return abandon_block(server, cursor);
   if (cursor.size != 6 || !requests.ready()) return flush_and_close(server, cursor, "server sent an unexpected ReadyForQuery");
   server.transaction.ready(cursor.at[5]);
   server.copying = false;
@@ -168,6 +182,8 @@ bool ResponseRelay::ends_server(Server& server, MessageCursor& cursor) {
       break;
     case wire::backend::notice_response:
       if (ends_server(server, cursor)) return Response::lost;
+      if (!cursor.whole() && cursor.size < kMaxSeen) return Response::incomplete;
+      if (raised_in(cursor.body(), kStandbyWait) && CanceledCommits::wait_was_canceled(server)) return Response::incomplete;
       server.guard.has_notice = true;
       if (server.ours.insertions && !requests.hides_next() && cursor.whole())
         return replace(server, cursor, server.ours.insertions->with_client_position(cursor.seen()));
@@ -326,6 +342,7 @@ void ResponseRelay::on_complete_tag(Server& server, std::string_view body) {
   if (!body.starts_with('D') && !body.starts_with('R')) return;
   const bool reads_texts = server.client != nullptr && server.client->session.tracking != Tracking::off;
   if (!reads_texts && (body.starts_with("RESET") || body.starts_with("DISCARD ALL"))) server.left.undone = true;
+  if (body.starts_with("DEALLOCATE") || body.starts_with("DISCARD ALL")) server.reset.pipeline.forget_statements();
   if (body.starts_with("DISCARD SEQUENCES")) server.ours.discards = false;
   // "DEALLOCATE ALL" and "DISCARD ALL", NUL included.
   static constexpr std::string_view deallocate("DEALLOCATE ALL", 15), discard("DISCARD ALL", 12);

@@ -26,6 +26,7 @@ class ResponseRelay
 
   void emit_due(Server& server, MessageCursor& cursor);
   Response flush_and_close(Server& server, MessageCursor& cursor, std::string_view why);
+  Response abandon_block(Server& server, MessageCursor& cursor);
   Response take_ready(Server& server, MessageCursor& cursor);
   Response take_error(Server& server, MessageCursor& cursor);
   Response replace(Server& server, MessageCursor& cursor, std::string_view replacement);

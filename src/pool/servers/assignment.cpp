@@ -7,6 +7,7 @@
 #include "pool/login/admission.h"
 #include "pool/login/connect_failures.h"
 #include "pool/login/login_checks.h"
+#include "pool/recovery/commit_confirmer.h"
 #include "pool/recovery/recovery_driver.h"
 #include "pool/relay/internal_queries.h"
 #include "pool/relay/request_relay.h"
@@ -15,6 +16,7 @@
 #include "pool/servers/replica_reads.h"
 #include "pool/servers/server_picker.h"
 #include "pool/servers/worker_sharing.h"
+#include "pool/session/session_reset.h"
 #include "pool/session/session_settings.h"
 
 namespace pgdba::pool {
@@ -23,7 +25,7 @@ void Assignment::request_server(Client& client, std::string_view input) {
   Pool& pool = *client.pool;
   client.request_at = now();
   client.notified = false;
-  bool first = (client.session.draw != 0 || pool.has_used_temp_tables) && use<ServerPicker>().prepare(client, input);
+  bool first = ((!pool.waiting.empty() && !pool.idle.empty()) || pool.has_used_temp_tables) && use<ServerPicker>().prepare(client, input);
   if (is_for_readers(pool)) {
     use<ReplicaReads>().route(client);
     first = true;  // no waiting client wants an idle server
@@ -42,11 +44,8 @@ void Assignment::request_server(Client& client, std::string_view input) {
 bool Assignment::assign(Pool& pool, Client& client) {
   if (!may_assign(pool)) return false;
   while (!pool.idle.empty()) {
-    Server* chosen = settings_.server_round_robin ? &pool.idle.back() : &pool.idle.front();
-    if ((client.session.draw | client.session.unlisted) != 0 || client.reader || now() < chosen->left.reserved_until || chosen->left.temp_buffers) {
-      chosen = use<ServerPicker>().pick(pool, client);
-      if (chosen == nullptr) return false;
-    }
+    Server* chosen = use<ServerPicker>().pick(pool, client);
+    if (chosen == nullptr) return false;
     Server& server = *chosen;
     if (server.close_when_free) {
       use<Closer>().close_server(server, server.close_reason);
@@ -80,13 +79,11 @@ void Assignment::link(Server& server, Client& client) {
   server.client = &client;
   server.check.used = true;
   server.guard.mode = RecoveryMode::off;
-  server.left.texts.recorded = pool.catalog.has_calls;
+  use<CatalogReader>().assigned(server);
   if (server.left.reserved_until != 0 || server.left.firmly_reserved) use<ServerPicker>().assigned(server, client);
-  const bool foreign_plans = server.left.function_plans != 0 && server.left.last_client != client.id;
-  if (foreign_plans) [[unlikely]] use<SessionSettings>().check_function_plans(server, client);
-  server.left.stranger = server.left.stranger || server.left.last_client != client.id || client.last_server != server.id;
-  // A view or an operator can draw from a sequence, which no text shows.
-  if (client.session.tracking == Tracking::server && server.left.last_client != 0) server.left.drawn = true;
+  const bool moved = server.left.last_client != client.id || client.last_server != server.id;
+  server.reset.due = (server.reset.due || (moved && server.left.last_client != 0)) && resets_servers(client);
+  server.left.stranger = server.left.stranger || moved;
   server.left.last_client = client.id;
   client.last_server = server.id;
   server.naming.own_unnamed = server.left.undone = false;
@@ -100,6 +97,7 @@ void Assignment::link(Server& server, Client& client) {
   if (!server.catalog) [[unlikely]] use<CatalogReader>().catalog_of(server);
   if (!client.session.has_baseline && use<CatalogReader>().reads_baseline(server)) return;
   if (client.reader && use<ReplicaReads>().checks_position(server)) return;
+  if (use<SessionReset>().assigned(server)) return;
   if (client.session.greeting.unchecked && server.start) [[unlikely]] return use<LoginChecks>().check_before_first_statement(server);
   if (server.parameters != client.session.parameters && settings_.rules.own_parameters && use<SessionSettings>().fit_settings(server, client)) return;
   client.session.greeting.unproved = false;
@@ -130,7 +128,8 @@ void Assignment::requeue(Client& client) {
 void Assignment::unlink(Server& server) {
   Client* client = server.client;
   if (client == nullptr) return;
-  if (server.left.draw != 0 && client->session.tracking != Tracking::off) use<ServerPicker>().reserve(server, *client);
+  use<ServerPicker>().released(server, *client);
+  use<SessionReset>().released(server, *client);
   if (server.left.exports_snapshot) [[unlikely]] use<ReplicaReads>().snapshot_ended(server);
   server.parting.cut_off = client->pass != 0;
   client->server = nullptr;
@@ -142,10 +141,7 @@ void Assignment::unlink(Server& server) {
   if (server.naming.changed) [[unlikely]] server.naming.changed = nullptr;
   server.ours.preface.clear();
   server.guard.journal.reset();
-  if (server.left.traces.kinds != 0) [[unlikely]] {
-    server.left.traces = {};
-    server.left.plan_kinds = 0;
-  }
+  if (server.left.traces.kinds != 0) [[unlikely]] server.left.traces = {};
   if (!server.ours.portal_resets.empty()) [[unlikely]] server.ours.portal_resets.clear();
   want_input(*client, true);
   want_input(server, true);
@@ -184,6 +180,7 @@ void Assignment::recycle(Server& server) {
 
 void Assignment::make_idle(Server& server) {
   Pool& pool = *server.pool;
+  if (!use<CommitConfirmer>().idle() && use<CommitConfirmer>().takes(server)) [[unlikely]] return;
   move_to(server, ServerState::idle, pool.idle);
   if (pool.catalog.polls && use<CatalogReader>().refreshes(server)) return;
   use<WorkerSharing>().publish(pool);  // before those of other workers are read (share.h)

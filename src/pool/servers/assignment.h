@@ -10,9 +10,9 @@
 
 namespace pgdba::pool {
 
-class Assignment : Component<Admission, CatalogReader, Closer, ConnectFailures, Connector, InternalQueries, LoginChecks,
-                             Preconnector, RecoveryDriver, ReplicaReads, RequestRelay, ServerPicker, SessionSettings,
-                             WorkerSharing> {
+class Assignment : Component<Admission, CatalogReader, Closer, CommitConfirmer, ConnectFailures, Connector,
+                             InternalQueries, LoginChecks, Preconnector, RecoveryDriver, ReplicaReads, RequestRelay,
+                             ServerPicker, SessionReset, SessionSettings, WorkerSharing> {
  public:
   using Component::Component;
   // For a client that has a request and no server: assigns one, or queues the client.

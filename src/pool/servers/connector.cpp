@@ -6,11 +6,14 @@
 #include "pool/login/connect_failures.h"
 #include "pool/login/replication.h"
 #include "pool/registry.h"
+#include "pool/servers/connection_slots.h"
 #include "pool/servers/replica_reads.h"
 #include "pool/servers/server_picker.h"
 #include "pool/servers/worker_sharing.h"
 
 namespace pgdba::pool {
+
+constexpr Micros kBetweenAttemptsToGrow = 100ms;
 
 void Connector::make_way(std::string_view server_database) {
   constexpr TimePoint kExclusiveAccessWait = 6'000'000;
@@ -90,7 +93,7 @@ void Connector::launch_for_queue(Pool& pool, bool may_ask) {
   if (!pool.replicas.empty()) use<Replication>().open_servers(pool);
   if (!may_assign(pool) || (pool.waiting.empty() && pool.logins.empty())) return;
   if (may_ask && use<WorkerSharing>().ask_others(pool)) return;
-  if (use<ConnectFailures>().delays_retry(pool)) return;
+  if (ConnectionSlots::waits(pool) || use<ConnectFailures>().delays_retry(pool)) return;
   // A full pool with a queue is the common case under load, so it is detected without the ledger's lock.
   const int size = pool_size(pool);
   if (size > 0 && (pool.share == nullptr ? pool.servers : pool.share->servers.load()) >= size)
@@ -99,17 +102,24 @@ void Connector::launch_for_queue(Pool& pool, bool may_ask) {
     return;  // further logins would be rejected
   const bool first = pool.servers == pool.connecting;
   int at_once = pool.failure || first ? 1 : settings_.connects_at_once;
-  // A busy server becomes idle soon, unless it is connected to the candidate of a switchover.
-  int wanted = -static_cast<int>(
-      std::ranges::count_if(pool.busy, [](const Server& server) { return !server.arrival.preconnected; }));
+  // A busy server becomes idle soon, unless it is connected to the candidate of a switchover, confirms a commit or
+  // reads a large catalog.
+  int wanted = -static_cast<int>(std::ranges::count_if(pool.busy, [](const Server& server) {
+    return !server.arrival.preconnected && !server.confirmation && !server.beyond_limits &&
+           !(server.reading && server.catalog->is_large());
+  }));
   for (auto client = pool.waiting.begin(); client != pool.waiting.end() && wanted < at_once; ++client) ++wanted;
   if (!pool.logins.empty() && pool.idle.empty()) ++wanted;  // one server checks all logins
   for (const Server& server : pool.arriving) {
-    if (server.replication || server.arrival.preconnected) ++wanted, ++at_once;  // serves no waiting client
+    if (server.replication || server.arrival.preconnected || server.beyond_limits)
+      ++wanted, ++at_once;  // serves no waiting client
   }
+  // Saving a reset is no reason to close a server of another pool.
+  const bool has_choice = !pool.waiting.empty() && use<ServerPicker>().could_move(pool, pool.waiting.front());
   while (pool.connecting < std::min(wanted, at_once)) {
-    const Ledger::Verdict verdict = launch(pool, size, Evict::others);
+    const Ledger::Verdict verdict = launch(pool, size, has_choice ? Evict::no : Evict::others);
     if (verdict == Ledger::Verdict::taken) continue;
+    if (has_choice) pool.times.full_until = now() + kBetweenAttemptsToGrow.count();
     if (verdict == Ledger::Verdict::pool_full) open_reserve(pool, size);
     return;
   }
@@ -138,13 +148,23 @@ Ledger::Verdict Connector::launch(Pool& pool, int limit, Evict evict, Client* de
     verdict = ledger_.take_server(pool, limit);
   }
   if (verdict != Ledger::Verdict::taken) return verdict;
+  const std::string member =
+      dedicated == nullptr && is_for_readers(pool) ? ReplicaReads::member_for_new_server(pool) : "";
+  std::optional<std::unique_ptr<Slot>> slot = std::unique_ptr<Slot>();  // max_wal_senders limits replication instead
+  if (dedicated == nullptr)
+    slot = use<ConnectionSlots>().take(
+        pool, member, evict == Evict::no ? ConnectionSlots::Need::spare : ConnectionSlots::Need::client);
+  if (!slot) {
+    ledger_.give_server(pool);
+    return Ledger::Verdict::others_full;
+  }
   Server& server = add_server(pool);
+  server.slot = std::move(*slot);
+  server.member = member;
   if (dedicated != nullptr) {
     server.replication = true;
     server.client = dedicated;
     dedicated->server = &server;
-  } else if (is_for_readers(pool)) {
-    server.member = ReplicaReads::member_for_new_server(pool);
   }
   host_.connect(server);
   return verdict;
@@ -161,6 +181,11 @@ Server& Connector::add_server(Pool& pool) {
   ++pool.connecting;
   move_to(*server, ServerState::connecting, pool.arriving);
   return *server;
+}
+
+void Connector::server_closed(Server& server) {
+  if (!server.beyond_limits) ledger_.give_server(*server.pool);
+  use<ConnectionSlots>().closed(server);
 }
 
 // Closes the server that has been idle longest in another pool of the same database or user.

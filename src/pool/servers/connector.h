@@ -8,7 +8,8 @@
 
 namespace pgdba::pool {
 
-class Connector : Component<Closer, ConnectFailures, Registry, Replication, ServerPicker, WorkerSharing> {
+class Connector
+    : Component<Closer, ConnectFailures, Registry, Replication, ServerPicker, WorkerSharing, ConnectionSlots> {
  public:
   using Component::Component;
   enum class Evict : uint8_t { no, others, ours_too };
@@ -26,8 +27,9 @@ class Connector : Component<Closer, ConnectFailures, Registry, Replication, Serv
   void open_servers(Pool& pool, bool may_ask = true);
   // `limit`: the pool's maximum over all workers; 0: none. `dedicated`: the only client that will use the server.
   Ledger::Verdict launch(Pool& pool, int limit, Evict evict, Client* dedicated = nullptr);
-  // The ledger must have counted it.
+  // The ledger must have counted it, unless it is to be Server::beyond_limits.
   Server& add_server(Pool& pool);
+  void server_closed(Server& server);
 
  private:
   [[nodiscard]] int configured_size(const Pool& pool) const;

@@ -6,6 +6,7 @@
 #include "pool/login/server_verifier.h"
 #include "pool/relay/internal_queries.h"
 #include "pool/servers/cluster_state.h"
+#include "pool/servers/connection_slots.h"
 #include "pool/servers/connector.h"
 
 namespace pgdba::pool {
@@ -49,10 +50,13 @@ void Preconnector::replace_idle_servers(Pool& pool) {
          !state_.paused) {
     --pool.to_trade;
     use<Closer>().close_server(pool.idle.back(), "the primary is about to move");
-    if (ledger_.take_server(pool, use<Connector>().pool_size(pool)) != Ledger::Verdict::taken) continue;
+    const std::string& candidate = route(pool.database->route).candidate;
+    auto slot = use<ConnectionSlots>().take(pool, candidate, ConnectionSlots::Need::spare);
+    if (!slot || ledger_.take_server(pool, use<Connector>().pool_size(pool)) != Ledger::Verdict::taken) continue;
     Server& server = use<Connector>().add_server(pool);
+    server.slot = std::move(*slot);
     server.arrival.preconnected = true;
-    server.member = route(pool.database->route).candidate;
+    server.member = candidate;
     host_.connect(server);
   }
 }

@@ -12,7 +12,7 @@
 
 namespace pgdba::pool {
 
-class Preconnector : Component<Closer, Connector, InternalQueries, ServerVerifier> {
+class Preconnector : Component<Closer, Connector, InternalQueries, ServerVerifier, ConnectionSlots> {
  public:
   using Component::Component;
   enum class Poll : uint8_t { one, all };

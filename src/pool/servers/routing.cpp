@@ -2,11 +2,13 @@
 
 #include <algorithm>
 
+#include "pool/admin.h"
 #include "pool/closer.h"
 #include "pool/login/admission.h"
 #include "pool/recovery/recovery_driver.h"
 #include "pool/registry.h"
 #include "pool/servers/assignment.h"
+#include "pool/servers/connection_slots.h"
 #include "pool/servers/connector.h"
 #include "pool/servers/preconnect.h"
 #include "pool/servers/replica_reads.h"
@@ -39,6 +41,10 @@ void Routing::set_route(Route which, RouteState state) {
   const bool other_candidate = newer || state.candidate != known.candidate;
   if (state.term < known.term) state.open = false;  // no server is assigned on outdated state
   state.term = std::max(state.term, known.term);
+  const auto is_held = [&](const RouteState& each) {
+    return !each.open || (each.fresh_until != 0 && now() >= each.fresh_until);
+  };
+  state.held_since = !is_held(state) ? state.fresh_until : is_held(known) ? known.held_since : now();
   known = std::move(state);
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {
     Pool& pool = *use<Registry>().pools()[i];
@@ -50,6 +56,7 @@ void Routing::set_route(Route which, RouteState state) {
       pool.logged_failures.clear();
       pool.gated_since.clear();
       pool.times.tcp_until = 0;
+      ConnectionSlots::reconsider(pool);
       use<Preconnector>().keep_for_new_leader(pool);
       std::vector<Server*> old;
       for (ServerList* list : {&pool.idle, &pool.assigned, &pool.busy, &pool.arriving}) {
@@ -72,8 +79,9 @@ void Routing::set_route(Route which, RouteState state) {
 }
 
 bool Routing::session_waits(Client& client, std::string_view in) {
-  if (in.empty() || in[0] == wire::frontend::terminate || !held(*client.pool)) return false;
+  if (in.empty() || in[0] == wire::frontend::terminate) return false;
   const Server& server = *client.server;
+  if (!held(*client.pool)) return Admin::is_due_for_recall(server);
   if (client.pass != 0 || client.replication || server.transaction.status() != 'I' || server.copying) return false;
   want_input(client, false);
   if (client.queue.is_linked()) return true;
@@ -108,6 +116,7 @@ RouteLoad Routing::load(Route which, std::vector<const Client*>* in_flight) cons
         in_flight->push_back(server.client);
     }
     if (pool->database->route == which) load.waiting += static_cast<int>(pool->waiting.size() + pool->sessions.size());
+    if (pool->database->route == which && pool->slot_request) load.waiting += static_cast<int>(pool->logins.size());
   }
   return load;
 }

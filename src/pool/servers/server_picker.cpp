@@ -15,6 +15,8 @@ namespace pgdba::pool {
 namespace {
 
 constexpr Micros kReservation = 1s, kFirmReservation = 250ms;
+constexpr Micros kActive = 1s;  // after a client's last transaction
+constexpr Micros kLongestWaitForGrowth = 250ms;
 constexpr Micros kBeforeReplacement = 50ms;  // a busy server of the right member is cheaper than a new one
 
 Traces traces_of_next(const Client& client, std::string_view input) {
@@ -59,48 +61,66 @@ bool ServerPicker::fits(const Server& server, const Client& client) const {
   return !client.session.sets_temp_buffers && (wanted == nullptr || *wanted == *server.left.temp_buffers);
 }
 
+bool ServerPicker::prefers_last_server(const Client& client) const {
+  return client.session.draw != 0 || (resets_servers(client) && !settings_.server_round_robin);
+}
+
+// An idle server beside a queue is one that the waiting clients leave to its last client.
 bool ServerPicker::prepare(Client& client, std::string_view input) {
   Pool& pool = *client.pool;
-  Server* last = client.session.draw != 0 && !pool.waiting.empty() ? last_server(client) : nullptr;
-  if (last == nullptr && !pool.has_used_temp_tables) return false;
+  Server* last = !pool.waiting.empty() && prefers_last_server(client) ? last_server(client) : nullptr;
+  const bool reserved = last != nullptr && is_reserved(*last);
+  if (!reserved && !pool.has_used_temp_tables) return last != nullptr;
   const Traces traces = traces_of_next(client, input);
   client.session.sets_temp_buffers = std::ranges::count(traces.settings, "temp_buffers") != 0;
-  if (last == nullptr || !is_reserved(*last)) return false;
-  if ((traces.kinds & trace::sequence) != 0) return true;
+  if (!reserved || (traces.kinds & trace::sequence) != 0) return last != nullptr;
   last->left.reserved_until = 0;
   use<Assignment>().serve_queue(pool);
-  return false;
+  return last_server(client) != nullptr;
 }
 
 Server* ServerPicker::pick(Pool& pool, const Client& client) const {
   const bool round_robin = settings_.server_round_robin;
-  if (client.session.draw != 0 || (client.session.unlisted != 0 && !round_robin)) {
+  if (prefers_last_server(client)) {
     Server* last = last_server(client);
     if (last != nullptr && fits(*last, client) && (!round_robin || is_reserved(*last))) return last;
+    // It holds the client's sequence values, or no other client has to wait behind this one.
     const auto returns_soon = [&](const Server& server) {
       return server.internal_query == InternalQuery::catalog && server.id == client.last_server &&
              server.left.last_client == client.id;
     };
-    if (last == nullptr && (client.session.asks_sequences || pool.waiting.size() <= 1) &&
+    const bool alone = pool.waiting.empty() || &pool.waiting.front() == &pool.waiting.back();
+    if (last == nullptr && client.session.draw != 0 && (client.session.asks_sequences || alone) &&
         std::ranges::any_of(pool.busy, returns_soon))
       return nullptr;
   }
-  Server *available = nullptr, *reserved = nullptr;
+  Server *available = nullptr, *in_use = nullptr, *reserved = nullptr;
   for (Server& server : pool.idle) {
     if (!fits(server, client)) continue;
     if (is_reserved(server)) {
       if (!server.left.firmly_reserved) reserved = &server;
-      continue;
+    } else if (is_in_use(server)) {
+      in_use = &server;
+    } else {
+      available = &server;
+      if (!round_robin) break;
     }
-    available = &server;
-    if (!round_robin) break;
   }
-  return available != nullptr || reserved == nullptr || can_grow(pool) ? available : reserved;
+  if (available != nullptr || (in_use == nullptr && reserved == nullptr)) return available;
+  if (!can_grow(pool)) return in_use != nullptr ? in_use : reserved;
+  return over(client.request_at, now(), kLongestWaitForGrowth) ? in_use : nullptr;
+}
+
+bool ServerPicker::could_move(const Pool& pool, const Client& client) const {
+  return std::ranges::any_of(pool.idle, [&](const Server& server) {
+    return is_in_use(server) && fits(server, client) && !(is_reserved(server) && server.left.firmly_reserved);
+  });
 }
 
 Server* ServerPicker::spare(Pool& pool) const {
   for (Server& server : pool.idle) {
-    if (!is_reserved(server) || (!server.left.firmly_reserved && !can_grow(pool))) return &server;
+    if (is_reserved(server) && server.left.firmly_reserved) continue;
+    if ((!is_reserved(server) && !is_in_use(server)) || !can_grow(pool)) return &server;
   }
   return nullptr;
 }
@@ -114,7 +134,7 @@ bool ServerPicker::has_server_of(const Pool& pool, const Client& client) {
 }
 
 void ServerPicker::use_idle(Pool& pool) {
-  pool.times.full_until = now() + 1;
+  pool.times.full_until = std::max(pool.times.full_until, now() + 1);
   use<Assignment>().serve_queue(pool);
   if (pool.waiting.empty() || pool.connecting != 0 || use<ConnectFailures>().delays_retry(pool)) return;
   const Client& client = pool.waiting.front();
@@ -124,7 +144,10 @@ void ServerPicker::use_idle(Pool& pool) {
   if (unfit != pool.idle.rend()) use<Closer>().close_server(*unfit, "a waiting client needs another server");
 }
 
-void ServerPicker::reserve(Server& server, Client& client) const {
+void ServerPicker::released(Server& server, Client& client) const {
+  const bool keeps = resets_servers(client) && !settings_.server_round_robin && !client.own;
+  server.left.in_use_until = keeps ? now() + kActive.count() : 0;
+  if (server.left.draw == 0 || client.session.tracking == Tracking::off) return;
   client.session.draw = std::exchange(server.left.draw, 0);
   server.left.firmly_reserved = std::ranges::count(server.pool->followed_draws, client.session.draw) != 0;
   server.left.reserved_draw = client.session.draw;
@@ -141,8 +164,8 @@ void ServerPicker::assigned(Server& server, const Client& client) const {
 
 void ServerPicker::client_closed(const Client& client) {
   Server* last = last_server(client);
-  if (last == nullptr || !is_reserved(*last)) return;
-  last->left.reserved_until = 0;
+  if (last == nullptr || (!is_reserved(*last) && !is_in_use(*last))) return;
+  last->left.reserved_until = last->left.in_use_until = 0;
   use<Assignment>().serve_queue(*client.pool);
 }
 

@@ -1,8 +1,10 @@
 // Chooses the idle server that a client gets.
 //
-// Invariants: a reader gets only a server of its own member (replica_reads.h). A server on which a client may have
-// drawn from a sequence is reserved for that client's lastval() or currval(): briefly, and at the expense of waiting
-// clients only if such a call has followed the same statement before. A reservation never keeps a pool from growing.
+// Invariants: a reader gets only a server of its own member (replica_reads.h). Where a change of client costs a reset,
+// a client gets its previous server if that is idle, and the pool grows before it moves a server between active
+// clients. A server on which a client may have drawn from a sequence is reserved for that client's lastval() or
+// currval(): briefly, and at the expense of waiting clients only if such a call has followed the same statement before.
+// A reservation never keeps a pool from growing. The cost does not depend on the number of clients.
 #pragma once
 
 #include "pool/component.h"
@@ -16,12 +18,14 @@ class ServerPicker : Component<Assignment, Closer, ConnectFailures, Connector> {
   bool prepare(Client& client, std::string_view input);
   // Null: none of the idle servers is for this client.
   Server* pick(Pool& pool, const Client& client) const;
+  // An idle server would suit the client, but another active client has used it last.
+  [[nodiscard]] bool could_move(const Pool& pool, const Client& client) const;
   // One that another worker can have.
   Server* spare(Pool& pool) const;
   // Clients wait although servers are idle, and no new one is on its way.
   void use_idle(Pool& pool);
 
-  void reserve(Server& server, Client& client) const;  // at the end of a transaction that may have drawn
+  void released(Server& server, Client& client) const;
   void assigned(Server& server, const Client& client) const;
   void client_closed(const Client& client);
   [[nodiscard]] static bool has_server_of(const Pool& pool, const Client& client);
@@ -29,6 +33,8 @@ class ServerPicker : Component<Assignment, Closer, ConnectFailures, Connector> {
  private:
   [[nodiscard]] bool fits(const Server& server, const Client& client) const;
   [[nodiscard]] bool is_reserved(const Server& server) const;
+  [[nodiscard]] bool is_in_use(const Server& server) const { return now() < server.left.in_use_until; }
+  [[nodiscard]] bool prefers_last_server(const Client& client) const;
   [[nodiscard]] bool can_grow(const Pool& pool) const;
   static Server* last_server(const Client& client);
 };

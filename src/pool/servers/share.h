@@ -26,7 +26,6 @@ struct PoolShare {
   std::atomic<int> servers{0};  // of the pool, on all workers; the ledger's
   std::atomic<int> pinned{0};   // of these, kept by clients that need one for themselves
   std::atomic<uint32_t> losses{0};  // Pool::losses of all workers
-  std::atomic<int64_t> sequences_until{0};  // as in PoolTimes, for all workers
   std::atomic<size_t> other_server{0};      // as in PoolAccess
   size_t workers = 1;
 

@@ -1,13 +1,15 @@
 #include "pool/servers/worker_sharing.h"
 
+#include <cstdlib>
 #include <limits>
 
-#include "pool/catalog/catalog_reader.h"
 #include "pool/closer.h"
 #include "pool/login/login_checks.h"
 #include "pool/registry.h"
 #include "pool/servers/assignment.h"
+#include "pool/servers/connection_slots.h"
 #include "pool/servers/connector.h"
+#include "pool/servers/queue_order.h"
 #include "pool/servers/server_picker.h"
 
 namespace pgdba::pool {
@@ -19,6 +21,11 @@ namespace {
 constexpr TimePoint kMuchLonger = 10'000;
 constexpr TimePoint kOldestStep = 1000;  // the precision of the published time
 
+// A client of another worker has priority over this one if it was queued before that time.
+TimePoint own_priority(const Client& client, TimePoint now) {
+  return goes_first(client) ? 0 : std::max<TimePoint>(2, client.request_at - (now - client.request_at) - kMuchLonger);
+}
+
 }  // namespace
 
 void WorkerSharing::publish_change(Pool& pool) {
@@ -28,8 +35,8 @@ void WorkerSharing::publish_change(Pool& pool) {
     pool.shown.idle = idle;
   }
   const Client* first = !pool.waiting.empty() ? &pool.waiting.front() : !pool.logins.empty() ? &pool.logins.front() : nullptr;
-  const TimePoint oldest = first == nullptr ? 0 : first->request_at;
-  if (oldest == 0 ? pool.shown.oldest != 0 : (pool.shown.oldest == 0 || oldest - pool.shown.oldest > kOldestStep)) {
+  const TimePoint oldest = first == nullptr ? 0 : queued_since(*first);
+  if (oldest == 0 ? pool.shown.oldest != 0 : (pool.shown.oldest == 0 || std::abs(oldest - pool.shown.oldest) > kOldestStep)) {
     side.oldest.store(oldest);
     pool.shown.oldest = oldest;
   }
@@ -41,9 +48,11 @@ void WorkerSharing::publish_change(Pool& pool) {
 }
 
 bool WorkerSharing::hand_over(Pool& pool) {
-  if (pool.share == nullptr || pool.idle.empty()) return false;
+  if (pool.idle.empty()) return false;
+  if (use<ConnectionSlots>().yields(pool.idle.front())) return pool.idle.empty();
+  if (pool.share == nullptr) return false;
   if (pool.share->sides_waiting.load() == (pool.shown.waiting ? 1 : 0)) return false;  // no client waits on another worker
-  const TimePoint before = pool.waiting.empty() ? std::numeric_limits<TimePoint>::max() : pool.waiting.front().request_at - (now() - pool.waiting.front().request_at) - kMuchLonger;
+  const TimePoint before = pool.waiting.empty() ? std::numeric_limits<TimePoint>::max() : own_priority(pool.waiting.front(), now());
   const size_t other = pool.share->longest_waiting_beside(worker_, before);
   if (other == worker_ || !may_assign(pool)) return false;
   Server* spare = use<ServerPicker>().spare(pool);
@@ -92,7 +101,6 @@ void WorkerSharing::adopt(Transfer transfer, Pool& pool) {
   server.parameters = parameters_.intern(std::move(transfer.parameters));
   ++pool.servers;
   server.left.reserved_until = 0;
-  use<CatalogReader>().adopted(server);
   if (server.left.temp_buffers) pool.has_used_temp_tables = true;
   if (!pool.welcome.known) {
     pool.welcome.reported = std::move(transfer.welcome);

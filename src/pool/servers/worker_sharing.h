@@ -8,7 +8,7 @@
 
 namespace pgdba::pool {
 
-class WorkerSharing : Component<Assignment, CatalogReader, Closer, Connector, LoginChecks, Registry, ServerPicker> {
+class WorkerSharing : Component<Assignment, Closer, Connector, LoginChecks, Registry, ServerPicker, ConnectionSlots> {
  public:
   using Component::Component;
   void publish(Pool& pool) {
@@ -16,7 +16,8 @@ class WorkerSharing : Component<Assignment, CatalogReader, Closer, Connector, Lo
     const bool waits = !pool.waiting.empty() || !pool.logins.empty() || pool.shown.waiting;
     if (waits || pool.shown.idle != (!pool.idle.empty() && may_assign(pool))) publish_change(pool);
   }
-  // True: an idle server has been given to another worker, whose client has priority.
+  // After a server has become idle. True: one has been given to another worker or closed for another pool, whose client
+  // has priority.
   bool hand_over(Pool& pool);
   // True: another worker has been asked, and will answer.
   bool ask_others(Pool& pool);

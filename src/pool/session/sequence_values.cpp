@@ -8,20 +8,12 @@
 
 namespace pgdba::pool {
 
-namespace {
-
-constexpr TimePoint kExpectSequences = 3'600'000'000;  // an hour: one call by hand does not cost a pool for ever
-
-}  // namespace
-
 void SequenceValues::note_call(Client& client) const {
   constexpr size_t kMostDraws = 256;
   std::vector<uint32_t>& draws = client.pool->followed_draws;
   if (client.session.draw != 0 && draws.size() < kMostDraws && std::ranges::count(draws, client.session.draw) == 0)
     draws.push_back(client.session.draw);
   client.session.asks_sequences = true;
-  client.pool->times.sequences_until = now() + kExpectSequences;
-  if (client.pool->share != nullptr) client.pool->share->sequences_until = now() + kExpectSequences;
 }
 
 // A function whose definition has not been read yet may call them too.
@@ -34,16 +26,6 @@ bool SequenceValues::may_read(Client& client, const Traces& traces) const {
     return true;
   }
   return client.server->left.drawn && !called;
-}
-
-// Of one that has not asked yet. The clients of a pool mostly run the same program, and with a connection for each
-// request every call is a first one. Only where our Query ends nothing of the client's.
-bool SequenceValues::expects_call(const Client& client) const {
-  const Pool& pool = *client.pool;
-  const TimePoint until = pool.share != nullptr ? pool.share->sequences_until.load() : pool.times.sequences_until;
-  if (now() >= until && client.session.tracking != Tracking::server) return false;
-  return client.session.tracking != Tracking::off && client.server->transaction.status() == 'I' &&
-         !client.server->naming.own_unnamed;
 }
 
 // Who asks for the last value of a sequence hears that nothing is known, instead of what another client's INSERT has

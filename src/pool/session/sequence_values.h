@@ -1,7 +1,8 @@
-// Keeps one client's sequence values from another client's lastval() and currval().
+// Keeps one client's sequence values from another client's lastval() and currval() where SessionReset does not discard
+// them.
 //
-// Invariant: once a client of a pool has called one of them, DISCARD SEQUENCES precedes each change of clients on a
-// server that may hold such a value.
+// Invariant: DISCARD SEQUENCES precedes a client's first such call on a server that it has not drawn from, and from
+// then on its first request on each server that another client has used.
 #pragma once
 
 #include "pool/component.h"
@@ -13,7 +14,6 @@ class SequenceValues : Component<FunctionCalls, InternalRequests> {
   using Component::Component;
   void note_call(Client& client) const;
   bool may_read(Client& client, const Traces& traces) const;
-  [[nodiscard]] bool expects_call(const Client& client) const;
   void discard_before(Server& server, const Traces& traces);
   void discard_before_query(Server& server, std::string_view text, const Traces& traces);
   void discard(Server& server);

@@ -58,6 +58,7 @@ struct Session {
   uint32_t pins = 0;          // of traces.h; the client is pinned while any is set
   uint32_t signal_holds = 0;  // calls that may signal its server (backend_signals.h)
   int64_t pinned_at = 0;
+  bool has_pin_slot = false;  // pin_slots.h
 
   // Transaction recovery (recovery.h).
   std::unique_ptr<SessionObjects> objects;  // of a pinned client

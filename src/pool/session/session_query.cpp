@@ -49,10 +49,11 @@ std::string value_of_setting(std::string_view name) {
   return hex_expression("pg_catalog.current_setting(" + std::string(name) + ",true)");
 }
 
-std::string values_list(const std::vector<std::string>& names) {
+// PostgreSQL needs quadratic time and memory for a UNION ALL with one part for each name.
+std::string read_by_name(char kind, const std::vector<std::string>& names) {
   std::string list;
-  for (const std::string& name : names) list += (list.empty() ? "VALUES(" : ",(") + string_literal(name) + ')';
-  return list;
+  for (const std::string& name : names) list += (list.empty() ? "(" : ",(") + string_literal(name) + ')';
+  return fmt::format("SELECT '{}',n,{} FROM (VALUES{}) v(n)", kind, value_of_setting("n"), list);
 }
 
 // Returns no rows.
@@ -85,15 +86,13 @@ std::string SessionQuery::sql() const {
   const auto add = [&](std::string_view part) { text.append(text.empty() ? "" : " UNION ALL ").append(part); };
   std::string before;
   for (const bool identity : {true, false}) {
-    for (const std::string& name : request_.settings) {
-      if (is_identity(name) == identity)
-        add("SELECT 's'," + string_literal(name) + ',' + value_of_setting(string_literal(name)));
-    }
+    std::vector<std::string> names = request_.settings;
+    std::erase_if(names, [&](const std::string& name) { return is_identity(name) != identity; });
+    if (!names.empty()) add(read_by_name('s', names));
     if (identity && !request_.superuser.empty())
       before = std::exchange(text, {}) + ';' + become_locally(request_.superuser);
   }
-  if (!request_.guesses.empty())
-    add("SELECT 'g',n," + value_of_setting("n") + " FROM (" + values_list(request_.guesses) + ") v(n)");
+  if (!request_.guesses.empty()) add(read_by_name('g', request_.guesses));
   // The list comes last and takes precedence: an extension's setting has a value even if the session has not set it.
   if ((request_.kinds & trace::settings) != 0) {
     add("SELECT 's',name,CASE WHEN source OPERATOR(pg_catalog.=) 'session' THEN " + value_of_setting("name") +

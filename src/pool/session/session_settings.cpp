@@ -9,10 +9,11 @@
 #include "pool/relay/batch.h"
 #include "pool/relay/cancel.h"
 #include "pool/relay/internal_queries.h"
-#include "pool/relay/internal_requests.h"
 #include "pool/relay/output.h"
 #include "pool/relay/relay_text.h"
 #include "pool/relay/response_relay.h"
+#include "pool/session/placeholders.h"
+#include "pool/session/session_reset.h"
 #include "pool/session/startup_resets.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
@@ -62,15 +63,17 @@ bool SessionSettings::fit_settings(Server& server, Client& client) {
     client.session.parameters = parameters_.without(client.session.parameters, kUnlisted);
   if (server.pool->database->route == Route::replica)
     client.session.parameters = parameters_.without(client.session.parameters, "default_transaction_read_only");
-  std::string sql = settings_sql(parameters_, server, server.parameters, client.session.parameters);
-  if (sql.empty()) return false;
   if (host_.logs_debug()) [[unlikely]]
     log_changes(server, client);
+  if (server.reset.due) return false;  // its pipeline applies them
+  std::string sql = settings_sql(parameters_, server, server.parameters, client.session.parameters);
+  if (sql.empty()) return false;
   if (sql.find("SELECT ") != std::string::npos) sql.insert(0, kReadCommitted);
   // A timeout is retried on another connection, which would have the same default.
   const bool short_default = server.start && server.start->short_timeout;
   if (short_default) sql.insert(0, "SET LOCAL statement_timeout=0;");
-  if (short_default || client.session.greeting.unproved ||
+  if (has_untried_placeholder(server, *client.session.parameters) || short_default ||
+      client.session.greeting.unproved || client.session.signal_holds != 0 ||
       ParameterSpace::may_fail(*server.parameters, *client.session.parameters)) {
     want_input(client, false);
     use<InternalQueries>().start(server, InternalQuery::parameters, sql);
@@ -79,20 +82,6 @@ bool SessionSettings::fit_settings(Server& server, Client& client) {
   server.ours.preface.clear();
   wire::append_query(server.ours.preface, sql);
   return false;
-}
-
-// PL/pgSQL caches its statements, with constants converted under the settings of the first call.
-void SessionSettings::check_function_plans(Server& server, const Client& client) const {
-  server.left.foreign_plans =
-      server.left.function_plans != parameters_.parser_settings(*client.session.parameters)->hash;
-}
-
-// Before the client's first request. PostgreSQL would parse the prepared statements again under the current settings.
-void SessionSettings::discard_plans(Server& server) {
-  server.left.foreign_plans = false;
-  server.left.function_plans = 0;
-  server.statements.invalidate();
-  use<InternalRequests>().append_hidden_query(server, "DISCARD PLANS");
 }
 
 // In PgBouncer's words: what a server is told to SET for its next client, and what it makes of it.
@@ -234,6 +223,12 @@ size_t SessionSettings::hidden_responses(Server& server, std::string_view in) {
       continue;
     }
     if (use<RecoveryDriver>().ends_server(server, message)) return in.size();
+    if (server.reset.pipeline.pending()) {  // its notifications are another client's
+      done += message.size();
+      if (message.type == wire::backend::parameter_status) use<ResponseRelay>().on_parameter(server, message.body);
+      if (!use<SessionReset>().read_response(server, message)) return in.size();
+      continue;
+    }
     if (server.ours.restoring) read_restore_response(server, message, in.substr(done, message.size()));
     if (message.type == wire::backend::notification_response)
       use<RelayOutput>().send_notification(server, in.substr(done, message.size()));

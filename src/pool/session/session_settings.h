@@ -11,13 +11,11 @@
 
 namespace pgdba::pool {
 
-class SessionSettings : Component<Batch, CancelRequests, Closer, InternalQueries, InternalRequests, RecoveryDriver,
-                                  RelayOutput, ResponseRelay> {
+class SessionSettings : Component<Batch, CancelRequests, Closer, InternalQueries, RecoveryDriver, RelayOutput,
+                                  ResponseRelay, SessionReset> {
  public:
   using Component::Component;
   bool fit_settings(Server& server, Client& client);
-  void check_function_plans(Server& server, const Client& client) const;
-  void discard_plans(Server& server);
   void settings_fit(Server& server);
   void log_login_settings(const Server& server, Client& client);
   void respell_startup(Client& client);

@@ -1,11 +1,14 @@
 #include "pool/session/session_tracker.h"
 
 #include <algorithm>
+#include <map>
+#include <set>
 #include <utility>
 
 #include "base/text.h"
 #include "pool/catalog/catalog_reader.h"
 #include "pool/catalog/function_calls.h"
+#include "pool/closer.h"
 #include "pool/login/server_verifier.h"
 #include "pool/relay/dispatcher.h"
 #include "pool/relay/internal_queries.h"
@@ -13,6 +16,7 @@
 #include "pool/servers/assignment.h"
 #include "pool/servers/connector.h"
 #include "pool/servers/replica_reads.h"
+#include "pool/session/pin_slots.h"
 #include "pool/session/sequence_values.h"
 #include "pool/sql/parser_dependence.h"
 #include "wire/pg_build.h"
@@ -25,15 +29,38 @@ namespace {
 
 constexpr uint32_t kPins = trace::objects | trace::irreversible;
 
+size_t count_settings(const std::vector<Setting>& own) {
+  return own.size() - (find_setting(own, kUnlisted) != nullptr ? 1 : 0);
+}
+
+// Whether the statement would add a parameter beyond the limit.
+bool has_too_many_settings(const Client& client, const Traces& traces) {
+  const std::vector<Setting>& own = client.session.parameters->own;
+  const std::vector<std::string>& earlier = client.server->left.traces.settings;
+  if (traces.settings.empty() || own.size() + earlier.size() + traces.settings.size() <= Traces::kMostSettings)
+    return false;
+  std::set<std::string_view> names(earlier.begin(), earlier.end());
+  for (const Setting& setting : own) names.insert(setting.name);
+  names.erase(kUnlisted);
+  const size_t before = names.size();
+  names.insert(traces.settings.begin(), traces.settings.end());
+  return names.size() > std::max(before, Traces::kMostSettings);
+}
+
 }  // namespace
 
 std::string pins_text(uint32_t pins) {
   static constexpr std::pair<uint32_t, std::string_view> names[] = {
-      {trace::temporary, "temporary tables"}, {trace::channel, "LISTEN"},
-      {trace::cursor, "a cursor WITH HOLD"},  {trace::lock, "advisory locks"},
-      {trace::prepared, "PREPARE"},           {trace::library, "LOAD"},
-      {trace::dblink, "a dblink connection"}, {trace::signaled, "a pending signal"},
-      {trace::seed, "a seed for random()"},   {trace::settings, "settings that are not known"}};
+      {trace::temporary, "temporary tables"},
+      {trace::channel, "LISTEN"},
+      {trace::cursor, "a cursor WITH HOLD"},
+      {trace::lock, "advisory locks"},
+      {trace::prepared, "PREPARE"},
+      {trace::library, "LOAD"},
+      {trace::resource, "a dblink connection, replication origin, temporary slot or backup"},
+      {trace::signaled, "a pending signal"},
+      {trace::seed, "a seed for random()"},
+      {trace::settings, "settings that are not known"}};
   std::string text;
   for (const auto& [pin, name] : names) {
     if ((pins & pin) != 0) text += (text.empty() ? "" : ", ") + std::string(name);
@@ -54,8 +81,7 @@ void SessionTracker::suspect(Client& client, Traces traces, const References* re
   if ((traces.kinds & trace::deallocates) != 0 && client.rewrite) server.naming.forgets = true;
   if ((traces.kinds & trace::function) != 0)
     use<FunctionCalls>().resolve(client, traces, (traces.kinds & trace::prepared) == 0 ? references : nullptr);
-  if (const uint32_t relevant = server.left.plan_kinds; relevant != 0)
-    note_plans(server, *client.session.parameters, (traces.kinds | server.left.traces.kinds) & relevant);
+  if ((traces.kinds & trace::parsing) != 0) server.reset.plans = ResetState::kMixedPlans;
   for (const std::string& name : traces.settings) client.pool->custom_parameters.learn(name);
   if ((traces.kinds & trace::settings) != 0)
     traces.settings.insert(traces.settings.end(), traces.guesses.begin(), traces.guesses.end());
@@ -98,22 +124,13 @@ void SessionTracker::suspect(Client& client, Traces traces, const References* re
   server.left.traces.add(traces);
 }
 
-// PL/pgSQL caches its statements with their constants (SessionSettings::check_function_plans()).
-void SessionTracker::note_plans(Server& server, const ParameterSet& settings, uint32_t kinds) const {
-  const size_t current = parameters_.parser_settings(settings)->hash;
-  size_t& plans = server.left.function_plans;
-  plans = (plans == 0 || plans == current) && (kinds & trace::parsing) == 0 ? current : Leftovers::kSeveralSettings;
-}
-
 // The same for a Bind, whose values may hold the name of a setting.
 void SessionTracker::suspect_bound(Client& client, Traces traces, const Statement* statement, std::string_view values) {
   if ((traces.kinds & (trace::settings | trace::function | trace::path)) != 0 &&
       ((traces.kinds & trace::path) != 0 || values.find('.') != std::string_view::npos)) {
     auto parsed = wire::parse_bind_values(values);
     // Only the beginning of a large Bind is here.
-    if (!parsed && (traces.kinds & trace::path) != 0) traces.kinds |= trace::lexer;
-    if ((traces.kinds & trace::parsing) == trace::lexer && mentions_parser_setting(values))
-      traces.kinds |= trace::parser;
+    if (!parsed && (traces.kinds & trace::path) != 0) traces.kinds |= trace::parsing;
     const wire::BindValues bound = std::move(parsed).value_or(wire::BindValues{});
     for (const wire::Value& value : bound.values) {
       if (value) traces.guess_within(*value);
@@ -123,8 +140,8 @@ void SessionTracker::suspect_bound(Client& client, Traces traces, const Statemen
   }
   traces.resets.clear();  // StartupResets handles them
   suspect(client, std::move(traces), statement != nullptr && statement->references ? &*statement->references : nullptr);
-  if ((client.server->left.traces.kinds & trace::function) != 0 && mentions_ddl(values))
-    client.server->left.defines = true;
+  if ((client.server->left.traces.kinds & trace::function) != 0)
+    FunctionCalls::suspect_ddl(*client.server, mentions_ddl(values));
 }
 
 // With pg_temp in search_path a table may be temporary without saying so; where it comes first, even that of a SELECT
@@ -179,15 +196,15 @@ bool SessionTracker::session_stays(Server& server) {
     return true;
   }
   server.left.traces = {};
-  server.left.plan_kinds &= ~trace::lexer;  // a known change also counts in later transactions, for their triggers
   return server.client->session.pins != 0;
 }
 
 // What PostgreSQL does not list among the settings of a session, as far as the names are known.
 std::vector<std::string> SessionTracker::unlisted_settings(const Server& server, const Traces& traces) const {
   std::vector<std::string> names{"session_authorization", "role"};
+  std::set<std::string_view> taken;
   const auto take = [&](const std::string& name) {
-    if (name.find('.') != std::string::npos && std::ranges::find(names, name) == names.end()) names.push_back(name);
+    if (name.find('.') != std::string::npos && taken.insert(name).second) names.push_back(name);
   };
   for (const std::string& name : traces.settings) take(name);
   for (const std::string& name : parameters_.names()) take(name);
@@ -199,11 +216,10 @@ std::vector<std::string> SessionTracker::unlisted_settings(const Server& server,
 void SessionTracker::ask_session(Server& server, uint32_t unknown) {
   const Traces& traces = server.left.asked = std::exchange(server.left.traces, {});
   References wanted = std::exchange(server.left.wanted, {});
-  server.left.plan_kinds = 0;
-  if ((traces.kinds & trace::function) != 0 && !traces.functions.empty() && server.client != nullptr) {
+  if ((traces.kinds & trace::function) != 0 && (server.client != nullptr || server.login)) {
     const References calls = references_to(traces.functions, has_utf8_session(server));
     wanted.insert(wanted.end(), calls.begin(), calls.end());
-    if (use<CatalogReader>().reads_definitions(server, std::move(wanted), unknown)) return;
+    if (!wanted.empty() && use<CatalogReader>().reads_definitions(server, std::move(wanted), unknown)) return;
   }
   send_check(server, unknown);
 }
@@ -215,15 +231,19 @@ void SessionTracker::send_check(Server& server, uint32_t unknown) {
   request.kinds = unknown;
   request.settings = traces.settings;
   request.lists_objects = server.client != nullptr && server.guard.active();
-  Behavior called;
+  Behavior called = std::exchange(server.left.calls.reached, {});
   if ((traces.kinds & trace::function) != 0) {
-    called = use<FunctionCalls>().behavior_of(server, traces.functions);
-    note_plans(server, *server.parameters, traces.kinds | called.kinds);
-    request.kinds |= called.kinds & (trace::library | trace::seed);
-    if (called.defines) use<FunctionCalls>().note_ddl(server);
+    if (called.may_change_parsing()) server.left.asked.kinds |= trace::parsing;
+    // For a trigger or view whose statement is not known.
+    if (server.catalog && server.catalog->last_survey().unnamed.may_leave_state())
+      called.add({.settings = {}, .parameters = server.catalog->last_survey().unnamed.parameters});
+    if (((traces.kinds | called.kinds) & trace::parsing) != 0) server.reset.plans = ResetState::kMixedPlans;
+    request.kinds |= called.kinds & trace::irreversible;
+    use<CatalogReader>().note_ddl(server, called.defines);
     if ((called.kinds & trace::sequence) != 0 && server.client != nullptr)
       use<SequenceValues>().note_call(*server.client);
   }
+  if ((unknown & trace::prepared) != 0) server.reset.pipeline.forget_statements();
   request.catalogs = now() >= pool.access.plain_session_query_until;
   server.left.kept = server.parameters->own;
   if ((unknown & trace::settings) != 0) {
@@ -234,11 +254,12 @@ void SessionTracker::send_check(Server& server, uint32_t unknown) {
     Client* client = server.client;
     // Its client has left while the definitions were read.
     if (client == nullptr && !server.login) leave_behind(server, trace::settings);
-    if (client != nullptr && (((traces.kinds | client->session.pins) & (trace::settings | trace::function)) != 0 ||
-                              client->session.tracking == Tracking::server)) {
+    const uint32_t pins = client != nullptr ? client->session.pins : 0;
+    if (((traces.kinds | pins) & (trace::settings | trace::function)) != 0 || tracking_of(pool) == Tracking::server) {
       // Another value each time, or the client would find its own older settings on a server that it had before.
-      server.left.kept = {
-          {std::string(kUnlisted), std::to_string(client->id) + '.' + std::to_string(++client->session.unlisted)}};
+      if (client != nullptr)
+        server.left.kept = {
+            {std::string(kUnlisted), std::to_string(client->id) + '.' + std::to_string(++client->session.unlisted)}};
       request.guesses = traces.guesses;
       for (const std::string& name : called.parameters) {
         pool.custom_parameters.learn(name);
@@ -247,6 +268,7 @@ void SessionTracker::send_check(Server& server, uint32_t unknown) {
       }
       request.guesses.insert(request.guesses.end(), pool.custom_parameters.names().begin(),
                              pool.custom_parameters.names().end());
+      if (count_settings(server.parameters->own) > Traces::kMostSettings) request.guesses.clear();  // it stays pinned
     }
   }
   request.transaction_timeout =
@@ -306,7 +328,8 @@ bool SessionTracker::retries(Server& server, const SessionQuery& query) {
 
 // The settings that the session has of its own, according to the result.
 std::vector<Setting> SessionTracker::own_settings(Server& server, const SessionQuery& query) {
-  std::vector<Setting> own = std::move(server.left.kept);
+  std::map<std::string, std::string> own;
+  for (const Setting& setting : std::exchange(server.left.kept, {})) own[setting.name] = setting.value;
   const std::string initial_role = server.start ? server.start->role : "none";
   for (const auto& [name, value, guessed] : query.values) {
     const auto index = parameters_.index_of(name);
@@ -317,21 +340,22 @@ std::vector<Setting> SessionTracker::own_settings(Server& server, const SessionQ
       server.pool->custom_parameters.learn(name);
     if (guessed && unset) continue;
     // SET SESSION AUTHORIZATION also changes the role, so that has to follow it in any case.
-    const bool initial =
-        (name == "role" && value == (find_setting(own, "session_authorization") ? "none" : initial_role)) ||
-        (name == "session_authorization" && value == server.pool->user);
-    std::erase_if(own, [&name = name](const Setting& known) { return known.name == name; });
-    if (value && !initial) own.push_back({name, *value});
+    const bool initial = (name == "role" && value == (own.contains("session_authorization") ? "none" : initial_role)) ||
+                         (name == "session_authorization" && value == server.pool->user);
+    own.erase(name);
+    if (value && !initial) own[name] = *value;
   }
   // The query has set these itself, so it cannot tell a default from the same value of the session.
   const Traces& asked = server.left.asked;
   for (const auto& [name, value, initial] : query.overridden()) {
     const bool was_set =
         find_setting(server.parameters->own, name) != nullptr || std::ranges::count(asked.settings, name) != 0;
-    std::erase_if(own, [&name = name](const Setting& known) { return known.name == name; });
-    if (value != initial || (was_set && (asked.kinds & trace::resets) == 0)) own.push_back({name, value});
+    own.erase(name);
+    if (value != initial || (was_set && (asked.kinds & trace::resets) == 0)) own[name] = value;
   }
-  return own;
+  std::vector<Setting> all;
+  for (auto& [name, value] : own) all.push_back({name, std::move(value)});
+  return all;
 }
 
 void SessionTracker::remember_objects(Client& client, const SessionQuery& query, uint32_t pins) const {
@@ -360,6 +384,7 @@ void SessionTracker::session_known(Server& server) {
     if (server.being_canceled) return;  // CancelRequests::cancel_sent() recycles it
     return use<Assignment>().recycle(server);
   }
+  if (count_settings(server.parameters->own) > Traces::kMostSettings) pins |= trace::settings;
   remember_objects(*client, *query, pins);
   if (client->session.signal_holds != 0) pins |= trace::signaled;
   if (!query->failed)
@@ -401,6 +426,14 @@ bool SessionTracker::refuses(Client& client, const Traces& traces) const {
                              .message = "cannot set transaction read-write mode on a connection for replica reads"};
     return true;
   }
+  if (has_too_many_settings(client, traces) && !server.transaction.failed()) {
+    static_assert(Traces::kMostSettings == 2000);
+    server.naming.refusal = {.severity = "ERROR",
+                             .sqlstate = "54000",
+                             .message = "a session can set at most 2000 parameters through the pooler",
+                             .hint = "Use a database entry with pool_mode=session."};
+    return true;
+  }
   if (traces.pins == 0 || client.session.pins != 0 || server.transaction.failed()) return false;
   if (settings_.refuse_pins) {
     server.naming.refusal = {
@@ -410,17 +443,21 @@ bool SessionTracker::refuses(Client& client, const Traces& traces) const {
         .hint = "Use a database entry with pool_mode=session."};
     return true;
   }
-  if (pinned_servers(*client.pool) < use<Connector>().max_pinned(*client.pool)) return false;
-  server.naming.refusal = {
-      .severity = "ERROR",
-      .sqlstate = "53300",
-      .message = "this session needs a dedicated server connection, and the pool has reached max_pinned_servers",
-      .hint = "SHOW PINS on the pooler's console lists the pinned clients."};
+  const std::string_view full =
+      pinned_servers(*client.pool) < use<Connector>().max_pinned(*client.pool)
+          ? take_pin_slot(client, ledger_)
+          : "this session needs a dedicated server connection, and the pool has reached max_pinned_servers";
+  if (full.empty()) return false;
+  server.naming.refusal = {.severity = "ERROR",
+                           .sqlstate = "53300",
+                           .message = full,
+                           .hint = "SHOW PINS on the pooler's console lists the pinned clients."};
   return true;
 }
 
 void SessionTracker::count_pins(Client& client, uint32_t pins) const {
   Pool& pool = *client.pool;
+  if (pins == 0) return_pin_slot(client, ledger_);
   if ((std::exchange(client.session.pins, pins) != 0) == (pins != 0)) return;
   const int change = pins != 0 ? 1 : -1;
   pool.pinned += change;
@@ -434,7 +471,11 @@ void SessionTracker::pin(Client& client, uint32_t pins) {
   const uint32_t before = client.session.pins;
   count_pins(client, pins);
   if (pins == 0) return;
+  // A function has pinned it, which could not be refused in advance.
+  if (const std::string_view full = (pins & kPins) != 0 ? take_pin_slot(client, ledger_) : ""; !full.empty())
+    return use<Closer>().close_client(client, {.sqlstate = "53300", .text = full});
   if (before == 0) {
+    if (client.server != nullptr) client.server->left.texts.recorded = true;  // the survey can change meanwhile
     const bool allowed = !settings_.refuse_pins && pinned_servers(pool) <= use<Connector>().max_pinned(pool);
     host_.log(allowed ? LogLevel::info : LogLevel::warning, &client, "pinned to its server: " + pins_text(pins));
     use<Connector>().open_servers(pool);

@@ -12,8 +12,8 @@ namespace pgdba::pool {
 // Lists the reasons why a client is pinned (traces.h).
 std::string pins_text(uint32_t pins);
 
-class SessionTracker : Component<Assignment, CatalogReader, Connector, Dispatcher, FunctionCalls, InternalQueries,
-                                 ReplicaReads, SequenceValues, ServerVerifier> {
+class SessionTracker : Component<Assignment, CatalogReader, Closer, Connector, Dispatcher, FunctionCalls,
+                                 InternalQueries, ReplicaReads, SequenceValues, ServerVerifier> {
  public:
   using Component::Component;
   // `references` and `statement` are null if they are not known.
@@ -33,7 +33,6 @@ class SessionTracker : Component<Assignment, CatalogReader, Connector, Dispatche
   [[nodiscard]] bool may_be_temporary(const Server& server) const;
   [[nodiscard]] uint32_t unknown_state(const Server& server) const;
   [[nodiscard]] std::vector<std::string> unlisted_settings(const Server& server, const Traces& traces) const;
-  void note_plans(Server& server, const ParameterSet& settings, uint32_t kinds) const;
   bool retries(Server& server, const SessionQuery& query);
   void send_session_query(Server& server, SessionQuery::Request request);
   void remember_objects(Client& client, const SessionQuery& query, uint32_t pins) const;

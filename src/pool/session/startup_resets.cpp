@@ -6,6 +6,7 @@
 #include "base/text.h"
 #include "pool/relay/batch.h"
 #include "pool/relay/internal_requests.h"
+#include "pool/relay/relay_text.h"
 #include "pool/relay/request_relay.h"
 #include "pool/session/text_search_config.h"
 #include "pool/sql/client_encoding.h"
@@ -35,6 +36,16 @@ std::string privileged_statement(const std::vector<Setting>& settings, const std
          "'session_authorization','role']),pg_catalog.unnest(ARRAY[" + values +
          "pg_catalog.current_setting('session_authorization'),pg_catalog.current_setting('role')])) s(n,v) "
          "WHERE (n OPERATOR(pg_catalog.<>) 'session_authorization' OR v OPERATOR(pg_catalog.<>) SESSION_USER)";
+}
+
+// A reload can change standard_conforming_strings without notice. PostgreSQL converts the full-width backslash of
+// SHIFT_JIS_2004 to an ASCII one, and in such encodings the tag of a dollar quote can contain punctuation.
+bool has_doubtful_quoting(std::string_view text, bool unsafe_encoding) {
+  sql::Lexer lexer(text);
+  while (!lexer.next().is_end()) continue;
+  const auto contains = [&](std::string_view part) { return text.find(part) != std::string_view::npos; };
+  const bool ascii = std::ranges::none_of(text, [](char c) { return static_cast<unsigned char>(c) >= 0x80; });
+  return lexer.ambiguous() || (unsafe_encoding && !ascii && (contains("\x81\x5f") || contains("$")));
 }
 
 bool may_have_other_role(const Server& server) {
@@ -156,22 +167,33 @@ std::vector<std::string> StartupResets::statements_after(Client& client, const R
   return statements;
 }
 
+bool StartupResets::refuses(Client& client, std::string_view text, const Traces& traces) const {
+  const auto may_affect = [&](const std::string& name) {
+    return !affected(client, {.name = name, .discards = true}).empty();
+  };
+  const bool unsafe_encoding = quoting_of(parameters_, *client.server) == sql::Quoting::unknown &&
+                               client.session.parameters->values[0] != "UTF8";
+  const auto is_in_doubt = [&](const Reset& reset) {
+    return !affected(client, reset).empty() && has_doubtful_quoting(text.substr(0, reset.end), unsafe_encoding);
+  };
+  if (traces.ambiguous ? std::ranges::none_of(traces.reset_names, may_affect)
+                       : std::ranges::none_of(traces.resets, is_in_doubt))
+    return false;
+  client.server->naming.refusal = {
+      .severity = "ERROR",
+      .sqlstate = "0A000",
+      .message = "this query may reset a startup parameter, and the pooler cannot tell where its quoted text ends",
+      .hint = "Send RESET or SET TO DEFAULT as a query of its own, and pass text with backslashes as a parameter."};
+  return true;
+}
+
 // The Query is then the first request, so no error can make the server skip it, and the transaction status is known.
-bool StartupResets::ready_for_query(Client& client, std::string_view text, Traces& traces) {
+bool StartupResets::ready_for_query(Client& client, const Traces& traces) {
   Server& server = *client.server;
   const auto affects = [&](const Reset& reset) { return !affected(client, reset).empty(); };
-  const auto may_affect = [&](const std::string& name) { return affects({.name = name, .discards = true}); };
-  if (!server.requests.empty() && (traces.ambiguous ? std::ranges::any_of(traces.reset_names, may_affect)
-                                                    : std::ranges::any_of(traces.resets, affects))) {
-    server.naming.forgets = true;
-    if (use<RequestRelay>().waits_for_names(client)) return false;
-  }
-  // PostgreSQL reports a change of the encoding only before ReadyForQuery.
-  const std::optional<std::string>& encoding = client.session.parameters->values[0];
-  const bool known = encoding && server.requests.empty() && !server.requests.unsynced_portal();
-  if (traces.ambiguous && known && (traces.kinds & (trace::resets | trace::defaults)) != 0)
-    traces.resets = resets_of(text, *encoding);
-  return true;
+  if (server.requests.empty() || std::ranges::none_of(traces.resets, affects)) return true;
+  server.naming.forgets = true;
+  return !use<RequestRelay>().waits_for_names(client);
 }
 
 bool StartupResets::send_query(Client& client, std::string_view text, const std::vector<Reset>& resets) {

@@ -5,8 +5,8 @@
 // The client receives no result of the inserted statements. DISCARD ALL cannot be rolled back, so an error in the
 // statements that follow it disconnects the client.
 //
-// This requires a text that is complete and signals no client, a command whose place in it is certain, and a statement
-// whose name the pooler manages. Otherwise SessionSettings restores the parameters after the query.
+// A Query is refused if the place of such a command in it is not certain. If its text is incomplete or signals a
+// client, or the pooler does not manage the statement's name, SessionSettings restores the parameters after the query.
 #pragma once
 
 #include "pool/component.h"
@@ -17,9 +17,10 @@ namespace pgdba::pool {
 class StartupResets : Component<Batch, InternalRequests, RequestRelay> {
  public:
   using Component::Component;
-  // Before a Query with resets, which it locates if the text is ambiguous. False: the Query waits until earlier
-  // requests have been answered.
-  bool ready_for_query(Client& client, std::string_view text, Traces& traces);
+  // For a complete Query. True: Naming::refusal has been set.
+  bool refuses(Client& client, std::string_view text, const Traces& traces) const;
+  // Before a Query with resets. False: it waits until earlier requests have been answered.
+  bool ready_for_query(Client& client, const Traces& traces);
   // True: the Query has been sent in another form, and is among the server's requests.
   bool send_query(Client& client, std::string_view text, const std::vector<Reset>& resets);
 

@@ -63,6 +63,36 @@ bool is_maintenance(const sql::Token& first, const sql::Token& next) {
          (first.is("comment") && next.is("on")) || (first.is("drop") && !next.is("table"));
 }
 
+// `object` follows CREATE or ALTER.
+bool begins_code(const sql::Token& object) {
+  return object.is_any({"or", "function", "procedure", "routine", "trigger", "constraint", "event", "view", "rule",
+                        "policy", "domain", "operator", "cast", "aggregate", "extension"});
+}
+
+// `rest` is before the opening parenthesis.
+bool has_one_argument(sql::Lexer rest) {
+  int depth = 0;
+  for (sql::Token token = rest.next(); !token.is_end(); token = rest.next()) {
+    if (token.is('(') || token.is('[')) ++depth;
+    if ((token.is(')') || token.is(']')) && --depth == 0) break;
+    if (token.is(',') && depth == 1) return false;
+  }
+  return true;
+}
+
+// Without a configuration, the functions of text search read default_text_search_config.
+bool reads_session(std::string_view text) {
+  sql::Lexer lexer(text);
+  if (lexer.peek().is("show")) return true;
+  for (sql::Token token = lexer.next(); !token.is_end(); token = lexer.next()) {
+    if (!token.is_name()) continue;
+    const std::string name = token.name();
+    const bool searches = name.ends_with("to_tsvector") || name.ends_with("to_tsquery");
+    if (reads_setting_or_role(name) || (searches && has_one_argument(lexer))) return true;
+  }
+  return false;
+}
+
 struct Names {
   bool readable = true, ambiguous = false;
   bool modifies = false;
@@ -179,6 +209,7 @@ class SourceReader {
     const Names names = read_names(source_.references, text, sql::Quoting::standard, utf8_);
     behavior.modifies = behavior.modifies || names.modifies;
     behavior.dynamic = behavior.dynamic || !names.readable || names.executes || names.reaches_more;
+    behavior.reads_session = behavior.reads_session || reads_session(text);
     if (language_ == Language::sql && names.has_into && !names.modifies) changes_objects(traces);
     if (is_command) command(first, second, traces);
     if (first.is_any({"raise", "assert", "return"}) && !names.executes) return;
@@ -196,7 +227,10 @@ class SourceReader {
     } else if (temporary || (first.is("drop") && second.is("table"))) {
       changes_objects(traces);
     } else if (first.is_any({"create", "alter", "do"})) {
-      behavior.dynamic = behavior.defines = true;
+      behavior.dynamic = true;
+      behavior.defines = std::max(behavior.defines, first.is("do") || begins_code(second) ? Ddl::code : Ddl::tables);
+    } else if (first.is("copy")) {
+      behavior.external = true;  // a file or a program
     } else if (first.is("explain") && (traces.kinds & trace::creates) != 0) {
       behavior.dynamic = true;
     }
@@ -218,16 +252,36 @@ class SourceReader {
 
 }  // namespace
 
+Ddl mentions_ddl(std::string_view text) {
+  const std::string small = lower(text);
+  Ddl found = Ddl::none;
+  for (const std::string_view verb : {"create", "alter"}) {
+    for (size_t at = small.find(verb); at != std::string::npos; at = small.find(verb, at + 1)) {
+      const sql::Token object = sql::Lexer(std::string_view(small).substr(at + verb.size(), 100)).next();
+      if (begins_code(object)) return Ddl::code;
+      if (object.is("table")) found = Ddl::tables;
+    }
+  }
+  return found;
+}
+
 void Behavior::add(const Behavior& more) {
   kinds |= more.kinds;
   add_distinct(settings, more.settings);
   add_distinct(parameters, more.parameters);
   dynamic = dynamic || more.dynamic;
   modifies = modifies || more.modifies;
-  defines = defines || more.defines;
+  defines = std::max(defines, more.defines);
   unverifiable = unverifiable || more.unverifiable;
-  caches_plans = caches_plans || more.caches_plans;
-  caches_constants = caches_constants || more.caches_constants;
+  external = external || more.external;
+  reads_session = reads_session || more.reads_session;
+  has_body = has_body || more.has_body;
+}
+
+bool Behavior::may_leave_state() const {
+  constexpr uint32_t kState =
+      (trace::anything & ~trace::parsing) | trace::setting | trace::defaults | trace::deallocates | trace::irreversible;
+  return dynamic || (kinds & kState) != 0;
 }
 
 bool Behavior::may_write() const {
@@ -243,11 +297,14 @@ void read_source(Source& source, std::string_view text, Language language, bool 
     std::ranges::replace_if(
         unquoted, [](char c) { return c == '\'' || c == '"' || c == '$'; }, ';');
     reader.read(unquoted);
-    own.behavior.dynamic = true;
+    own.behavior.dynamic = own.behavior.external = true;
   } else {
     reader.read(text);
     if (own.behavior.dynamic) reader.read_literals();
   }
+  // A function that closes its own connection would otherwise pin every caller.
+  if (std::ranges::count(own.references, "dblink_disconnect", &Reference::name) != 0)
+    own.behavior.kinds &= ~trace::resource;
   source.behavior.add(own.behavior);
   References& all = source.references;
   all.insert(all.end(), own.references.begin(), own.references.end());
@@ -272,8 +329,9 @@ void add_parameter_types(References& references, std::string_view body) {
   }
 }
 
-Behavior behavior_of_builtin(const std::string& name) {
-  const Traces traces = traces_of("select " + name + "(x)");
+Behavior behavior_of_builtin(const std::string& name, Arguments arguments) {
+  if (arguments == Arguments::examined && name == "set_config") return {};
+  const Traces traces = traces_of("select " + name + (arguments == Arguments::examined ? "(x)" : "(x,x,x)"));
   Behavior behavior;
   add_traces(behavior, traces);
   behavior.dynamic = !traces.functions.empty();

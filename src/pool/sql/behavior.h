@@ -33,19 +33,27 @@ using References = std::vector<Reference>;
 inline constexpr std::string_view kImplicitObjects;
 inline constexpr std::string_view kExplicitCasts = "::";  // between built-in types
 
+// Ddl::code can create or change a function, or an object that calls one.
+enum class Ddl : uint8_t { none, tables, code };
+// Whether a text or a value that is passed to a function may be DDL for it to run.
+Ddl mentions_ddl(std::string_view text);
+
 struct Behavior {
   uint32_t kinds = 0;                   // of traces.h, as far as the text spells them out
   std::vector<std::string> settings;    // that it sets by name
   std::vector<std::string> parameters;  // words that may be the names of custom parameters
   bool dynamic = false;                 // it can do anything
   bool modifies = false;                // it can write rows
-  bool defines = false;                 // it spells out DDL for permanent objects
+  Ddl defines = Ddl::none;              // it spells out DDL for permanent objects
   bool unverifiable = false;            // it runs compiled code or a foreign server's, which could write
-  bool caches_plans = false;
-  bool caches_constants = false;  // those plans depend on the settings that PostgreSQL reads while parsing
+  bool external = false;                // it can have effects that a rollback does not undo
+  bool reads_session = false;           // it names a way to read a setting or the role
+  bool has_body = false;                // of a function that is not compiled
 
   void add(const Behavior& more);
   [[nodiscard]] bool may_write() const;
+  [[nodiscard]] bool may_leave_state() const;
+  [[nodiscard]] bool may_change_parsing() const { return (kinds & (trace::parsing | trace::path)) != 0; }
 };
 
 struct Source {
@@ -61,7 +69,8 @@ void read_source(Source& source, std::string_view text, Language language, bool 
 std::optional<References> references_of(std::string_view text, sql::Quoting quoting);
 // `body` is that of a Parse, after the name. A user-defined type is named by a space and its OID.
 void add_parameter_types(References& references, std::string_view body);
-// For a call of a volatile built-in function whose arguments are not known.
-Behavior behavior_of_builtin(const std::string& name);
+// For a call of a volatile built-in function: what it does with any arguments, or what it can do with some.
+enum class Arguments : uint8_t { examined, unknown };
+Behavior behavior_of_builtin(const std::string& name, Arguments arguments);
 
 }  // namespace pgdba::pool

@@ -126,7 +126,7 @@ constexpr std::string_view kStatelessFunctions =
     "pg_relation_is_publishable pg_relation_is_updatable pg_relation_size pg_reload_conf "
     "pg_replication_origin_oid pg_replication_origin_progress pg_replication_origin_session_is_setup "
     "pg_replication_origin_session_progress "
-    "pg_replication_origin_xact_reset pg_replication_origin_xact_setup "
+    "pg_replication_origin_xact_reset "
     "pg_rotate_logfile pg_safe_snapshot_blocking_pids "
     "pg_sequence_last_value pg_sequence_parameters pg_settings_get_flags pg_show_all_file_settings "
     "pg_show_all_settings pg_show_replication_origin_status pg_size_bytes pg_size_pretty pg_sleep pg_sleep_for "
@@ -187,6 +187,12 @@ constexpr std::string_view kUnrepeatableFunctions =
     "pg_replication_origin_session_setup pg_replication_slot_advance pg_try_advisory_xact_lock "
     "pg_try_advisory_xact_lock_shared pg_wal_replay_pause pg_wal_replay_resume ";
 
+constexpr std::string_view kHoldingFunctions =
+    "pg_backup_start pg_start_backup pg_replication_origin_session_setup pg_replication_origin_xact_setup ";
+constexpr std::string_view kSlotFunctions =
+    "pg_copy_logical_replication_slot pg_copy_physical_replication_slot pg_create_logical_replication_slot "
+    "pg_create_physical_replication_slot ";
+
 // Open addressing; names are compared without regard to case.
 class NameTable {
  public:
@@ -235,8 +241,19 @@ uint16_t classify_word(std::string_view word) {
                                {kMoreStatelessFunctions, word_class::stateless},
                                {kNewerStatelessFunctions, word_class::stateless},
                                {kWritingFunctions, word_class::writing},
-                               {kUnrepeatableFunctions, word_class::unrepeatable}};
+                               {kUnrepeatableFunctions, word_class::unrepeatable},
+                               {kHoldingFunctions, word_class::holding},
+                               {kSlotFunctions, word_class::creates_slot}};
   return table.classes_of(word);
+}
+
+bool reads_setting_or_role(std::string_view name) {
+  return (name.starts_with("has_") && name.ends_with("_privilege")) || name.ends_with("_is_visible") ||
+         name.starts_with("to_reg") ||
+         sql::equals_any_word(
+             name, {"current_setting", "set_config", "pg_settings", "pg_show_all_settings", "current_user",
+                    "current_role", "session_user", "user", "getpgusername", "current_schema", "current_schemas",
+                    "pg_has_role", "row_security_active", "get_current_ts_config", "pg_client_encoding"});
 }
 
 }  // namespace pgdba::pool

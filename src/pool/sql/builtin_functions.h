@@ -24,10 +24,16 @@ inline constexpr uint16_t any_prefix = prefix | unreserved_prefix | local_prefix
 inline constexpr uint16_t infix = 256;
 // Keywords that change the state of CallFinder.
 inline constexpr uint16_t clause = 512;
+// Built-in functions that leave a resource of the server process, which no reset clears.
+inline constexpr uint16_t holding = 1024;
+inline constexpr uint16_t creates_slot = 2048;  // only if the slot is temporary
 }  // namespace word_class
 
 // The bits of word_class, without regard to case; 0 for an unknown word.
 uint16_t classify_word(std::string_view word);
+
+// Whether this keyword, built-in function or view yields a setting or depends on the role. `name` is in lower case.
+bool reads_setting_or_role(std::string_view name);
 
 // False for every other name, including the built-in functions that change the session or run arbitrary queries.
 inline bool is_stateless_builtin(std::string_view name) {

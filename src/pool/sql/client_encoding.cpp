@@ -1,6 +1,5 @@
 #include "pool/sql/client_encoding.h"
 
-#include <algorithm>
 #include <bit>
 
 #include "base/sql_lexer.h"
@@ -27,24 +26,6 @@ size_t character_count(std::string_view text, std::string_view encoding) {
   size_t count = 0;
   for (size_t at = 0; at < text.size(); at += character_size(text.substr(at), encoding)) ++count;
   return count;
-}
-
-std::optional<std::string> mask_embedded_punctuation(std::string_view text, std::string_view encoding) {
-  // PostgreSQL converts this character to an ASCII backslash.
-  if (encoding == "SHIFT_JIS_2004" && text.find("\x81\x5f") != std::string_view::npos) return std::nullopt;
-  std::string masked(text);
-  bool in_masked_word = false;
-  for (size_t at = 0; at < text.size();) {
-    if (in_masked_word && text[at] == '$') return std::nullopt;  // different tags of dollar quotes could become equal
-    in_masked_word = in_masked_word && sql::is_word(text[at]);
-    const size_t end = std::min(text.size(), at + character_size(text.substr(at), encoding));
-    while (++at < end) {
-      if (sql::is_word(text[at])) continue;
-      masked[at] = '_';
-      in_masked_word = true;
-    }
-  }
-  return masked;
 }
 
 }  // namespace pgdba::pool

@@ -5,7 +5,6 @@
 
 #include "pool/sql/builtin_functions.h"
 #include "pool/sql/call_finder.h"
-#include "pool/sql/parser_dependence.h"
 
 namespace pgdba::pool {
 
@@ -98,6 +97,8 @@ class DoBlockReader {
     if (name.find("advisory") != std::string_view::npos) traces_.kinds |= trace::lock;
     if (name.ends_with("lastval") || name.ends_with("currval")) traces_.kinds |= trace::sequence;
     if (name.ends_with("setseed")) traces_.kinds |= trace::seed;
+    const uint16_t classes = classify_word(name.substr(name.rfind('.') + 1));
+    if ((classes & (word_class::holding | word_class::creates_slot)) != 0) traces_.kinds |= trace::resource;
   }
 
   void guess_parameter(const Token& first, Lexer rest) {
@@ -107,7 +108,7 @@ class DoBlockReader {
   }
 
   void reset_all() {
-    traces_.kinds |= trace::resets | parser_kinds("all");
+    traces_.kinds |= trace::resets;
     traces_.reset_names.emplace_back("all");
   }
 
@@ -118,8 +119,8 @@ class DoBlockReader {
 }  // namespace
 
 void read_do_block(Lexer rest, sql::Quoting quoting, Traces& traces) {
-  traces.kinds |=
-      trace::settings | trace::temporary | trace::channel | trace::cursor | trace::prepared | trace::function;
+  traces.kinds |= trace::settings | trace::temporary | trace::channel | trace::cursor | trace::prepared |
+                  trace::function | trace::parsing;
   std::string body;
   bool plpgsql = true;
   for (Token token = rest.next(); !token.is_end() && !token.is(';'); token = rest.next()) {
@@ -128,7 +129,6 @@ void read_do_block(Lexer rest, sql::Quoting quoting, Traces& traces) {
     else if (token.kind == Token::Kind::string)
       body = token.value();
   }
-  if (plpgsql ? body_sets_parser_setting(body) : mentions_parser_setting(body)) traces.kinds |= trace::parser;
   DoBlockReader reader(traces);
   if (plpgsql)
     reader.read_plpgsql(body, quoting);

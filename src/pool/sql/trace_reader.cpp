@@ -7,7 +7,6 @@
 #include "pool/session/parameters.h"
 #include "pool/sql/builtin_functions.h"
 #include "pool/sql/call_finder.h"
-#include "pool/sql/client_encoding.h"
 #include "pool/sql/do_block.h"
 #include "pool/sql/parser_dependence.h"
 #include "pool/sql/traces.h"
@@ -45,6 +44,29 @@ bool takes_object_name(std::string_view function) {
   return sql::equals_any_word(function, {"nextval", "currval", "setval"}) || function.starts_with("to_reg") ||
          (function.starts_with("pg_") && function != "pg_notify" && function != "pg_logical_emit_message") ||
          (function.starts_with("has_") && function.ends_with("_privilege"));
+}
+
+// `arguments` is behind the opening parenthesis. `temporary` is the third argument; a copy inherits it by default.
+bool may_create_temporary_slot(std::string_view function, Lexer arguments) {
+  size_t position = 1;
+  bool begins = true;
+  int depth = 0;
+  for (Token token = arguments.next(); !token.is_end() && (depth > 0 || !token.is(')')); token = arguments.next()) {
+    if (token.is('(') || token.is('[')) ++depth;
+    if (token.is(')') || token.is(']')) --depth;
+    if (std::exchange(begins, depth == 0 && token.is(','))) {
+      Lexer ahead = arguments;
+      const Token first = ahead.next(), second = ahead.next();
+      const bool named = (first.is('=') && second.is('>')) || (first.is(':') && second.is('='));
+      if (named && token.name() == "temporary") {
+        const Token value = ahead.next(), end = ahead.next();
+        return !value.is("false") || !(end.is(',') || end.is(')'));
+      }
+      if (!named && position == 3) return !token.is("false") || !(first.is(',') || first.is(')'));
+    }
+    if (begins) ++position;
+  }
+  return position > 1 && function.starts_with("pg_copy_");
 }
 
 class Reading {
@@ -342,11 +364,13 @@ class Reading {
   // The lexer is behind the opening parenthesis.
   void function(const Token& token) {
     const std::string word = token.name();
-    if (word == "dblink_connect" || word == "dblink_connect_u") pin(trace::dblink);
+    if (word == "dblink_connect" || word == "dblink_connect_u") pin(trace::resource);
     if (!calls_.may_be_builtin()) return add_call(token, word, found_);
     if (statement_.name_argument_depth == 0 && takes_object_name(word)) statement_.name_argument_depth = calls_.depth();
     const uint16_t classes = classify_word(word);
     if ((classes & word_class::stateless) != 0) return;
+    if ((classes & word_class::holding) != 0) return pin(trace::resource);
+    if ((classes & word_class::creates_slot) != 0 && may_create_temporary_slot(word, lexer_)) pin(trace::resource);
     if (word == "set_config")
       set_config();
     else if (sql::equals_any_word(word, {"currval", "lastval"}))
@@ -394,7 +418,7 @@ class Reading {
     if (last.is("true") && before_last.is(',')) {  // not the end of an expression
       if (!named || moves_names(lower(setting.text))) found_.kinds |= trace::path;
       if (named) found_.kinds |= parser_kinds(lower(setting.text));
-      if (!named && !is_bound_or_custom_name(lexer_)) found_.kinds |= trace::lexer;
+      if (!named && !is_bound_or_custom_name(lexer_)) found_.kinds |= trace::parsing;
       return;
     }
     if (!named) {
@@ -435,7 +459,6 @@ std::string without_second_byte_backslashes(std::string_view text) {
 Traces traces_of(std::string_view text, bool cut, sql::Quoting quoting) {
   Reading standard(text, Lexer::Strings::standard, quoting);
   Traces traces = standard.read();
-  if ((traces.kinds & trace::parsing) == trace::lexer && mentions_parser_setting(text)) traces.kinds |= trace::parser;
   const bool ambiguous = standard.ambiguous() && quoting == sql::Quoting::unknown;
   if (!cut && !ambiguous) return traces;
   for (const Reset& reset : std::exchange(traces.resets, {})) traces.reset_names.push_back(reset.name);
@@ -454,15 +477,6 @@ Traces traces_of(std::string_view text, bool cut, sql::Quoting quoting) {
   if (cut) traces.kinds |= trace::anything;
   if (cut) traces.databases.clear();  // half a name may be another database's
   return traces;
-}
-
-std::vector<Reset> resets_of(std::string_view text, std::string_view encoding) {
-  const std::optional<std::string> masked = mask_embedded_punctuation(text, encoding);
-  if (!masked) return {};
-  std::vector<Reset> resets = Reading(*masked, Lexer::Strings::standard, sql::Quoting::standard).read().resets;
-  const std::vector<Reset> others = Reading(*masked, Lexer::Strings::escapes, sql::Quoting::standard).read().resets;
-  resets.erase(std::ranges::mismatch(resets, others).in1, resets.end());
-  return resets;
 }
 
 std::string deallocated_name(std::string_view text) {

@@ -166,6 +166,10 @@ void Traces::add(const Traces& more) {
     if (std::find(reset_names.begin(), reset_names.end(), name) == reset_names.end()) reset_names.push_back(name);
   }
   for (const std::string& setting : more.settings) {
+    if (settings.size() > kMostSettings) {
+      kinds |= trace::settings;
+      break;
+    }
     if (std::find(settings.begin(), settings.end(), setting) == settings.end()) settings.push_back(setting);
   }
 }

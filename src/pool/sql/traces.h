@@ -45,7 +45,7 @@ inline constexpr uint32_t draws = 1U << 21;         // names INSERT or nextval()
 inline constexpr uint32_t snapshot = 1U << 22;      // calls pg_export_snapshot()
 inline constexpr uint32_t writable = 1U << 23;      // asks for read-write transactions
 inline constexpr uint32_t defaults = 1U << 24;      // has the commands of Traces::resets
-inline constexpr uint32_t dblink = 1U << 25;        // opens a connection that DISCARD ALL does not close
+inline constexpr uint32_t resource = 1U << 25;      // a dblink connection, replication origin, temporary slot or backup
 inline constexpr uint32_t deallocates = 1U << 26;   // DEALLOCATE or DISCARD
 inline constexpr uint32_t writes = 1U << 27;        // calls a built-in function that writes or notifies
 inline constexpr uint32_t unrepeatable = 1U << 28;  // takes a transaction-level advisory lock, or manages the server
@@ -53,9 +53,8 @@ inline constexpr uint32_t sets = 1U << 29;          // as `setting`, but also fo
 inline constexpr uint32_t call = 1U << 30;          // calls a function whose effects are known from the catalog
 inline constexpr uint32_t lexer = 1U << 31;         // may change any of those, including the encoding and the quoting
 
-// `lexer` without `parser`: the name of a local setting is computed, and nothing indicates that it is one of those.
 inline constexpr uint32_t parsing = parser | lexer;
-inline constexpr uint32_t irreversible = library | seed | dblink;
+inline constexpr uint32_t irreversible = library | seed | resource;  // no reset clears these
 // What a query on the server can find, and what ties a client to that server.
 inline constexpr uint32_t objects = temporary | channel | cursor | lock | prepared;
 inline constexpr uint32_t anything = settings | objects | resets | releases | function | parsing;
@@ -74,11 +73,12 @@ struct Reset {
 
 struct Traces {
   static constexpr size_t kMostFunctions = 64;
+  static constexpr size_t kMostSettings = 2000;  // of one session
 
   uint32_t kinds = 0;
   uint32_t pins = 0;                    // the kinds for which a successful statement is expected to pin its client
   uint32_t checks = 0;                  // the kinds of objects that the called functions can create
-  bool ambiguous = false;               // the text is complete, but only resets_of() can locate its resets
+  bool ambiguous = false;               // the text is complete, but its quoting is not certain
   std::vector<std::string> functions;   // with trace::function: their names, without the schema
   std::vector<std::string> settings;    // in small letters: PostgreSQL makes no difference
   std::vector<std::string> statements;  // the names behind PREPARE, EXECUTE and DEALLOCATE
@@ -103,9 +103,6 @@ bool may_leave_traces(std::string_view sql);
 bool part_may_leave_traces(std::string_view part);
 // For the few others. `cut`: more of it follows, which may be anything.
 Traces traces_of(std::string_view text, bool cut = false, sql::Quoting quoting = sql::Quoting::unknown);
-// The first resets of a complete text in this client encoding, as far as their places are certain. They are the same
-// under both values of standard_conforming_strings, which a reload can change without notice.
-std::vector<Reset> resets_of(std::string_view text, std::string_view encoding);
 // False: by its words it takes no value from a sequence.
 bool may_draw(std::string_view sql);
 // Identifies a statement that may draw from a sequence by its beginning; never 0.

@@ -129,7 +129,7 @@ void connection(RowMaker& row, const ConnFigures& conn, bool prefix) {
   // As the log names them: who has a line of it finds the connection here.
   const auto pointer = [](uint64_t id) { return id == 0 ? std::string() : fmt::format("0x{:x}", id); };
   const std::string state = (!prefix ? "" : conn.is_client ? "cl_" : "sv_") + conn.state;
-  row << (conn.is_client ? "C" : "S") << conn.user << conn.database << (conn.replication ? "physical" : "none") << state
+  row << (conn.is_client ? "C" : "S") << conn.user << conn.database << conn.replication << state
       << conn.address << conn.port << conn.local_address << conn.local_port << shown_time(conn.connected_at)
       << shown_time(conn.request_at) << conn.wait_us / 1'000'000 << conn.wait_us % 1'000'000 << int{conn.close_needed}
       << pointer(conn.id) << pointer(conn.link) << conn.remote_pid << conn.tls << conn.application_name

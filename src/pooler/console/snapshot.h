@@ -42,7 +42,7 @@ struct PoolFigures {
 struct ConnFigures {
   bool is_client = true;
   std::string user, database, state;
-  bool replication = false;
+  std::string_view replication = "none";
   std::string address, local_address;
   int port = 0, local_port = 0;
   int64_t connected_at = 0, request_at = 0;  // microseconds since 1970

@@ -23,6 +23,10 @@ namespace pgdba::pooler {
 
 namespace {
 
+std::string_view replication_of(const pool::Client& client) {
+  return !client.replication ? "none" : client.physical ? "physical" : "logical";
+}
+
 struct Ends {
   std::string address, local_address;
   int port = 0, local_port = 0;
@@ -282,7 +286,7 @@ class Taker {
     figures.user = client.user_name;
     figures.database = console ? "pgbouncer" : client.pool != nullptr ? client.pool->database->name : "";
     figures.state = state_of(client);
-    figures.replication = client.replication;
+    figures.replication = replication_of(client);
     figures.request_at = client.request_at + boot_to_wall_;
     figures.pins = pool::pins_text(client.session.pins);
     figures.pinned_at = client.session.pinned_at + boot_to_wall_;
@@ -299,7 +303,7 @@ class Taker {
     figures.user = server.pool->user;
     figures.database = server.pool->database->name;
     figures.state = state_of(server, core_.settings(), core_.now());
-    figures.replication = server.client != nullptr && server.client->replication;
+    if (server.client != nullptr) figures.replication = replication_of(*server.client);
     figures.request_at = (server.client != nullptr ? server.client->request_at : server.since) + boot_to_wall_;
     figures.close_needed = server.close_when_free;
     if (server.client != nullptr) figures.link = pool::shown_id(*server.client);

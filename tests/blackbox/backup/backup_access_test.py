@@ -1,7 +1,9 @@
 """Access to the backup keys where the REST API has no password, and addressing of S3 buckets."""
+import glob
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 
@@ -81,6 +83,24 @@ def test_keys_require_the_superusers_password(lone):
     assert KEY in settings(lone)
 
 
+def test_backups_continue_after_the_time_zone_has_moved_west(lone):
+    """pgBackRest refused a label that was earlier than the last one."""
+    lone.agent.environment = {"TZ": "UTC+8"}
+    start(lone)
+    output_of(lone, "backup", "enable", "--repo", f"{lone.directory}/repository", "--yes", "--every=never")
+    (first,) = (catalog := json.loads(output_of(lone, "backup", "list", "-o", "json")))["backups"]
+    assert first["label"][:11] >= re.sub("[-:]", "", first["start"]).replace("T", "-")[:11], "labels are in UTC"
+
+    # As an earlier version did on a server far in the east.
+    subprocess.run(["pgbackrest", f"--config={lone.data}.pgdba/backup/pgbackrest.conf", f"--stanza={catalog['stanza']}", f"--pg1-path={lone.data}",
+                    f"--pg1-socket-path={lone.directory}", f"--pg1-port={lone.port}", "--pg1-user=postgres", "--type=full", "backup"], check=True, cwd="/",
+                   env={**os.environ, "TZ": "UTC-12:45", "PGPASSWORD": "Super1"}, user=os.stat(lone.data).st_uid if os.geteuid() == 0 else None)
+    for options in (("--full",), (), ("--full",)):
+        output_of(lone, "backup", *options)
+    labels = [one["label"] for one in json.loads(output_of(lone, "backup", "list", "-o", "json"))["backups"]]
+    assert len(labels) == 5 and labels == sorted(labels)
+
+
 def test_an_unused_stanza_with_another_key_is_ignored(lone):
     start(lone)
     repository = f"{lone.directory}/repository"
@@ -100,7 +120,62 @@ def test_an_unused_stanza_with_another_key_is_ignored(lone):
     os.remove(f"{repository}/backup/{unused}/backup.info.copy")
     assert f"ignoring stanza {unused}" in list_copy(0)
     os.mkdir(f"{repository}/archive/{unused}/15-1")
-    assert f"{unused} (needs another key)" in list_copy(3), "a stanza with WAL may be the current one"
+    assert f"using the current stanza, {plan['stanza']}" in list_copy(0)
+    os.remove(f"{repository}/backup/{plan['stanza']}/pgdba.current.1")
+    assert f"{unused} (needs another key)" in list_copy(3), "without a record, a stanza with WAL may be the current one"
+
+
+def test_the_repository_records_the_current_stanza(make_cluster):
+    """It was guessed from modification times, which a copy of the repository changes."""
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    repository = backups.repository(cluster)
+    backups.enable(cluster)
+    first = backups.listed(cluster)["stanza"]
+    cluster.run("restore", "--to", "latest", "--in-place", "--confirm", cluster.name, seconds=200)
+    second = backups.listed(cluster)["stanza"]
+
+    def forget():
+        for record in glob.glob(f"{repository}/backup/*/pgdba.current.*"):
+            os.remove(record)
+
+    # The leader adds the record to a repository of an earlier version.
+    cluster.down()
+    forget()
+    cluster.up()
+    wait_until("the stanza is recorded", 30, lambda: glob.glob(f"{repository}/backup/{second}/pgdba.current.*"))
+    cluster.purge()
+    for path in glob.glob(f"{repository}/*/{first}/**", recursive=True):
+        os.utime(path)
+    assert backups.backup(cluster, "list", "--repo", repository, "-o", "json").json()["stanza"] == second
+
+    forget()
+    refused = backups.backup(cluster, "list", "--repo", repository, code=3).err
+    assert "--stanza" in refused and first in refused and second in refused
+    backups.backup(cluster, "list", "--repo", repository, "--stanza", second)
+
+
+@pytest.mark.parametrize("moment", ["stanza", "key"])
+def test_an_interrupted_enable_keeps_its_key_and_its_stanza(make_cluster, moment):
+    """The repeated command generated another key, so that the printed one opened no backup, and began another stanza."""
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    repository = backups.repository(cluster)
+    enable = ("enable", "--repo", repository, "--encrypt", "--yes", "--every=never")
+    running = cluster.popen("backup", *enable)
+    if moment == "stanza":
+        wait_until("the stanza is created", 60, lambda: glob.glob(f"{repository}/archive/*"), every=0.001)
+        output = ""
+    else:
+        output = next(line for line in running.stderr if "PGDBA_BACKUP_KEY=" in line)
+    running.kill()
+    output += running.communicate()[1] + backups.backup(cluster, *enable).err
+
+    (key,) = set(re.findall(r"PGDBA_BACKUP_KEY=(\w+)", output))
+    assert os.listdir(f"{repository}/backup") == [backups.listed(cluster)["stanza"]]
+    assert key not in backups.backup(cluster, *enable).err
+    cluster.purge()
+    backups.backup(cluster, "list", "--repo", repository, environment=cluster.environment(PGDBA_BACKUP_KEY=key))
 
 
 def test_a_replacement_cluster_names_the_backups_of_the_lost_one(make_cluster):

@@ -12,14 +12,14 @@ import time
 import pytest
 
 from harness import nodes
-from harness.backups import Restored, Store, backup, enable, gaps, next_second, now, pgbackrest_at_work, wait_status
+from harness.backups import Restored, Store, backup, enable, gaps, next_second, now, pgbackrest_at_work, repository, wait_status
 from harness.client import ask
 from harness.cluster import PROGRAM
 from harness.journal import Journal
 from harness.lone import Lone
 from harness.servers import http
 from harness.timing import record_time
-from harness.waiting import TimedOut, wait_until
+from harness.waiting import TimedOut, stays, wait_until
 
 pytestmark = pytest.mark.timeout(600)
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="needs root for mounts and namespaces")
@@ -119,6 +119,46 @@ def test_repository_is_gone_then_full_then_broken(make_cluster, folder):
         assert not glob.glob(f"{primary.data}.pgdba/backup.job.*/data")
     finally:
         subprocess.run(["umount", "-l", folder], check=True)
+
+
+@AS_ROOT
+def test_wal_is_discarded_only_when_the_disk_is_about_to_fill(make_cluster):
+    """WAL beyond a tenth of the disk was discarded, although most of the disk was free."""
+    cluster = make_cluster(nodes=2)
+    os.makedirs(cluster.data_dir, exist_ok=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1600m,mode=0755", "pgdba-test", cluster.data_dir], check=True)
+    try:
+        shutil.chown(cluster.data_dir, "postgres")
+        cluster.up()
+        cluster.run("cluster", "config", "set", "--yes", "postgresql.parameters.max_wal_size=128MB")
+        enable(cluster)
+        primary = cluster.wait_healthy()
+        os.rename(repository(cluster), repository(cluster) + ".away")
+        for _ in range(14):
+            primary.sql(SWITCH, 30)
+        stays("all segments are kept", 5, lambda: int(primary.sql(WAITING)[0]) >= 14)
+
+        # More than one member needs (256 MB), but less than both need.
+        with open(f"{cluster.data_dir}/filler", "wb") as filler:
+            os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(cluster.data_dir).free - (400 << 20))
+        wait_status(cluster, "was about to fill the disk")
+        assert int(primary.sql(WAITING)[0]) <= 10
+        cluster.down()
+    finally:
+        subprocess.run(["umount", "-l", cluster.data_dir], check=True)
+
+
+def test_disable_refuses_if_the_newest_wal_cannot_be_archived(make_cluster):
+    """It exited with 0, and the writes since the outage were never archived."""
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    enable(cluster)
+    os.rename(repository(cluster), repository(cluster) + ".away")
+    refusal = backup(cluster, "disable", "--yes", code=3).err
+    assert "archive_command fails for 0000" in refusal and "--force" in refusal
+    assert "pgbackrest" in cluster.primary().sql("show archive_command")[0]
+    assert "may not be archived" in backup(cluster, "disable", "--yes", "--force").err
+    assert "are disabled" in backup(cluster, code=3).err
 
 
 def test_drill_finds_an_index_that_lacks_a_row_and_restore_a_broken_wal_file(make_cluster):

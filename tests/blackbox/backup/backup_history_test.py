@@ -8,7 +8,7 @@ import pytest
 
 from harness.backups import Restored, backup, enable, gaps, now, repository, wait_status
 from harness.commands import log, switch_over
-from harness.waiting import wait_until
+from harness.waiting import stays, wait_until
 
 pytestmark = pytest.mark.timeout(600)
 SWITCH = "select txid_current(), pg_switch_wal()"
@@ -173,3 +173,20 @@ def test_missing_history_file_is_a_gap_until_the_leader_archives_it(make_cluster
         assert restored.sql("select count(*) from t")[0] == "2"
     assert not (archive / history).exists()
     archive.chmod(0o750)
+
+
+def test_a_replica_that_was_promoted_by_hand_rejoins_although_its_timeline_is_archived(make_cluster):
+    """After its rewind, every start failed with "requested timeline does not contain minimum recovery point"."""
+    cluster = make_cluster()
+    cluster.up()
+    enable(cluster)
+    leader = cluster.wait_healthy(120)
+    promoted = cluster.replicas()[0]
+    cluster.run("cluster", "pause", "--name", cluster.name, "--yes")
+    promoted.sql("select pg_promote()", 60)
+    wait_until("its history file is archived", 60, (archive_directory(cluster) / current_history(promoted)).exists)
+    stays("it remains a primary for longer than a replica waits for its stream", 7, promoted.is_primary, every=1)
+    leader.sql("create table t as select 1 as id", 30)
+    cluster.run("cluster", "resume", "--name", cluster.name, "--yes")
+    assert cluster.wait_healthy(120) is leader
+    wait_until("it has the leader's row", 30, lambda: promoted.sql("table t") == ("1",))

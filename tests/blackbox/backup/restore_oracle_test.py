@@ -1,6 +1,7 @@
 """Restores to targets in random histories, compared with a model. A seed determines the steps and the targets."""
 import pytest
 
+from harness import searches
 from harness.restore_oracle import History
 
 pytestmark = pytest.mark.timeout(1200)
@@ -13,8 +14,9 @@ def test_short_history(make_cluster):
     history.check(next(one for one in history.targets if one.after == "drop_database"))
 
 
-@pytest.mark.parametrize("seed", range(1, 51))
-def test_random_history(make_cluster, seed):
+@pytest.mark.parametrize("number", range(searches.scaled(5)))
+def test_random_history(make_cluster, number):
+    seed = searches.seed() + number
     history = History(make_cluster(nodes=(2, 1, 2, 2, 3)[seed % 5]), seed)
     history.run(history.random_steps(12))
     history.check(history.random_target())

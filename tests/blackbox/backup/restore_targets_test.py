@@ -1,12 +1,14 @@
 """Recovery targets next to WAL records that take effect without a commit, and next to timelines that are not the cluster's."""
 import glob
 import os
+import re
 import shutil
 import signal
 import subprocess
 
 import pytest
 
+from harness import processes
 from harness.backups import Restored, backup, enable, listed, next_second, now, repository
 from harness.client import ask
 from harness.restore_oracle import History, Target
@@ -55,7 +57,7 @@ def test_tablespace_that_is_dropped_after_the_target(make_cluster):
     cluster.run("psql", "--", "-v", "ON_ERROR_STOP=1", "-c", "set allow_in_place_tablespaces = on", "-c", "create tablespace spare location ''")
     target = now(cluster)
     primary.sql("drop tablespace spare", 60)
-    with Restored(cluster, "--to", target) as restored:
+    with Restored(cluster, "--to", target, "--replay-tablespaces") as restored:
         restored.sql("create table placed tablespace spare as select 1")
 
 
@@ -76,6 +78,8 @@ def test_tablespace_created_after_the_backup_is_not_overwritten(make_cluster):
 
     assert location in backup(cluster, "drill", code=3).err
     with pytest.raises(AssertionError, match="recovery would overwrite"), Restored(cluster, "--to", "latest"):
+        pass
+    with pytest.raises(AssertionError, match="uses it"), Restored(cluster, "--to", "latest", "--replay-tablespaces"):
         pass
     assert os.stat(table).st_mtime_ns == written
     with Restored(cluster, "--to", before) as restored:
@@ -99,7 +103,7 @@ def test_dropped_tablespace_whose_location_is_used_by_a_copy(make_cluster, in_pl
     primary.sql("drop table placed")
     primary.sql("drop tablespace spare", 60)
 
-    with Restored(cluster, "--to", "placed") as copy:
+    with Restored(cluster, "--to", "placed", "--replay-tablespaces") as copy:
         copy.sql("checkpoint")
         table = os.path.join(location, copy.sql("select pg_relation_filepath('placed')")[0].split("/", 2)[2])
         command = ("restore", "--to", "latest", "--in-place", "--confirm", cluster.name) if in_place else ("backup", "drill")
@@ -107,6 +111,31 @@ def test_dropped_tablespace_whose_location_is_used_by_a_copy(make_cluster, in_pl
         assert os.path.exists(table) and os.path.getsize(table) > 0
         assert result.code != 0 and "would overwrite" in result.err
     assert cluster.wait_healthy(120).sql("select id from known")[0] == "1"
+
+
+def test_tablespace_is_replayed_only_on_request_and_into_an_empty_path(make_cluster):
+    """Without a local member that used the path, the restore and its replicas replayed CREATE TABLESPACE into it."""
+    cluster, primary = start(make_cluster)
+    os.chmod(os.path.join(primary.data, "pg_tblspc"), 0o700)
+    backup(cluster, "--full")
+    location = os.path.join(cluster.base, "spare")
+    os.mkdir(location)
+    shutil.chown(location, os.stat(primary.data).st_uid)
+    primary.sql(f"create tablespace spare location '{location}'")
+    primary.sql("create table placed tablespace spare as select 1 as id")
+    backup(cluster, "disable", "--yes")
+    cluster.purge()
+    latest = ("--repo", repository(cluster), "--to", "latest")
+
+    with pytest.raises(AssertionError, match="not an empty directory"), Restored(cluster, *latest, "--replay-tablespaces"):
+        pass
+    for entry in glob.glob(f"{location}/*"):
+        shutil.rmtree(entry)
+    with pytest.raises(AssertionError, match=f"{location}.*--replay-tablespaces"), Restored(cluster, *latest):
+        pass
+    with Restored(cluster, *latest, "--replay-tablespaces") as restored:
+        assert restored.sql("table placed")[0] == "1"
+        assert [os.path.realpath(link) for link in glob.glob(f"{restored.directory}/*/data/pg_tblspc/*")].count(location) == 1
 
 
 def test_backup_with_a_write_protected_pg_tblspc(make_cluster):
@@ -207,6 +236,31 @@ def test_unusable_alter_system_settings_in_the_backup_are_reset(make_cluster):
         assert restored.sql("show work_mem")[0] == "7MB"
     assert "was not restored" in cluster.run("restore", "--to", "latest", "--in-place", "--confirm", cluster.name, seconds=300).err
     cluster.wait_healthy(120)
+
+
+@pytest.mark.parametrize("source", ["cluster config", "alter system"])
+def test_a_copy_starts_no_background_workers_until_they_are_enabled(make_cluster, source):
+    """The pg_cron jobs of a copy wrote to the original. pg_prewarm has a worker as well, and is part of every installation."""
+    cluster = make_cluster(nodes=2)
+    cluster.up()
+    if source == "cluster config":
+        cluster.run("cluster", "config", "set", "--yes", "postgresql.parameters.shared_preload_libraries=pg_prewarm")
+    else:
+        for node in cluster.nodes.values():
+            node.sql("alter system set shared_preload_libraries = pg_prewarm")
+    enable(cluster)
+    with Restored(cluster, "--to", "latest") as copy:
+        def workers():
+            return [one for one in processes.below(copy.directory) if "autoprewarm" in " ".join(one.arguments)]
+
+        assert not workers()
+        for command in (("cluster", "restart", "--pending", "--yes"), ("down",), ("up",), ("cluster", "switchover", "--yes")):
+            cluster.run(*command, "--name", copy.name, seconds=200)
+            assert not workers()
+        assert copy.sql("select current_setting('shared_preload_libraries'), current_setting('max_worker_processes')") == ("pg_prewarm", "0")
+        for command in re.search(r"To enable them: (.*)", copy.result.err)[1].split(" && "):
+            cluster.run(*command.split()[1:], "--yes", seconds=200)
+        wait_until("both members run the worker", 30, lambda: len(workers()) == 2)
 
 
 def test_in_place_restore_is_refused_if_the_backup_lacks_a_configured_file(make_cluster):

@@ -154,6 +154,23 @@ def test_reload_and_pending_restart_and_restart(cluster):
         cluster.run("cluster", "restart", "--pending", "--name", cluster.name, "--yes", seconds=120)
 
 
+def test_pending_restart_keeps_the_rows_of_unlogged_tables(cluster):
+    """The command switched over, which emptied them."""
+    def restart(value):
+        cluster.run("cluster", "config", "set", f"postgresql.parameters.max_files_per_process={value}", "--name", cluster.name, "--yes")
+        done = cluster.run("cluster", "restart", "--pending", "--name", cluster.name, "--yes", seconds=120)
+        return cluster.wait_healthy(), done.err
+
+    leader = cluster.wait_healthy()
+    leader.sql("""create unlogged table "User's sessions" as select 1 as id""")
+    after, messages = restart(900)
+    assert after.name == leader.name and "would empty the unlogged table" in messages
+    assert leader.sql("""delete from "User's sessions" returning id""") == ("1",)
+    after, _ = restart("null")
+    assert after.name != leader.name, "an empty table does not prevent the switchover"
+    after.sql('''drop table "User's sessions"''')
+
+
 def test_config_set_without_restart_reaches_every_member(cluster):
     cluster.run("cluster", "config", "set", "postgresql.parameters.work_mem=7MB", "--name", cluster.name, "--yes")
     wait_until("the setting is everywhere", 20, lambda: all(node.sql("show work_mem") == ("7MB",) for node in cluster.nodes.values()))

@@ -31,7 +31,7 @@ def test_hints_name_their_cluster(make_cluster):
         refused = second.run("cluster", "config", "set", *target, "-o", "json", code=2)
         assert f"pgdba cluster config set {' '.join(target)} ttl=" in refused.json()["next"]
         assert refused.json()["next"] in refused.err
-        findings = second.run("doctor", *target, "--json", code=None).json()["findings"]
+        findings = second.run("doctor", *target, "--json", code=None, environment=second.environment(**second.rest_login())).json()["findings"]
         assert any(f"backup enable {' '.join(target)} --repo" in (each["command"] or "") for each in findings), findings
 
     subprocess.run(["kill", "-KILL", str(second.run("status", *name, "-o", "json").json()["supervisor"]["pid"])], check=True)

@@ -12,8 +12,9 @@ import yaml
 from harness import ports
 from harness.client import Session, ask
 from harness.commands import log, pgdba
+from harness.journal import CheckedThread
 from harness.rest import edited, patch
-from harness.waiting import wait_until
+from harness.waiting import stays, wait_until
 
 PLACEHOLDER = "__patroni_strict_sync_replica_placeholder__"
 
@@ -86,17 +87,59 @@ def test_a_reinit_copies_the_data_once(cluster):
     assert log(cluster, leader.name).count("received replication command: BASE_BACKUP") == 1
 
 
+def strict_settings(cluster):
+    config = json.loads(cluster.primary().rest("/config")[1])
+    return config.get("synchronous_mode_strict"), config["pgdba_strict"].get("applied")
+
+
+@contextlib.contextmanager
+def strict_mode_set_to(cluster, value):
+    pgdba(cluster, "cluster", "config", "set", f"synchronous_mode_strict={value}", "--yes")
+    try:
+        yield
+    finally:
+        pgdba(cluster, "cluster", "config", "set", "synchronous_mode_strict=null", "--yes")
+        wait_until("the default returns", 30, lambda: strict_settings(cluster) == (True, True))
+
+
+def test_the_primary_of_three_members_does_not_commit_alone(cluster):
+    """It did after ttl, and those writes were lost with its disk."""
+    leader = cluster.primary()
+    assert strict_settings(cluster) == (True, True)
+    commit = CheckedThread(leader.sql, "create table waited ()", 120)
+    with away(cluster, cluster.replicas()):
+        commit.start()
+        stays("the commit waits", cluster.ttl + 3, commit.is_alive)
+        assert "no synchronous standby: commits cannot be acknowledged" in cluster.status(code=None)["problems"]
+    commit.join()
+
+
+def test_an_explicit_strict_mode_is_not_changed(cluster):
+    def advice():
+        return [each["command"] for each in pgdba(cluster, "doctor", "--json", code=None).json()["findings"] if each["check"] == "strict mode"]
+
+    with strict_mode_set_to(cluster, "true"):
+        patch(cluster, {"pgdba_strict": {"default": False}})
+        stays("the value is the operator's", 1.5, lambda: strict_settings(cluster) == (True, None))
+        patch(cluster, {"pgdba_strict": {"default": None}, "synchronous_mode_strict": None})  # as in a cluster of 1.0.0
+        (command,) = advice()
+        assert strict_settings(cluster) == (None, None)
+        cluster.run(*command.split()[1:], "--yes")
+        wait_until("the default applies", 30, lambda: strict_settings(cluster) == (True, True))
+        assert advice() == []
+
+
 def test_without_replicas_status_states_the_wait_and_then_the_leader_commits_alone(cluster):
     leader = cluster.primary()
     rule = f"commits wait until one reconnects, or until ttl ({cluster.ttl:.0f} s)"
-    with away(cluster, cluster.replicas()):
+    with strict_mode_set_to(cluster, "false"), away(cluster, cluster.replicas()):
         wait_until("status has the rule", 30, lambda: rule in pgdba(cluster, "status", code=None).out)
         leader.sql("create table alone ()", seconds=60)
 
 
 def test_strict_mode_without_replicas_has_patronis_words(cluster):
     leader = cluster.primary()
-    with away(cluster, cluster.replicas()):
+    with strict_mode_set_to(cluster, "false"), away(cluster, cluster.replicas()):
         wait_until("the leader commits alone", 60, lambda: leader.sql("show synchronous_standby_names")[0] in ("", None))
         patch(cluster, {"synchronous_mode_strict": True})
         wait_until("the placeholder", 20, lambda: leader.sql("show synchronous_standby_names") == (f"ANY 1 ({PLACEHOLDER})",))

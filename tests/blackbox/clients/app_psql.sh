@@ -53,8 +53,8 @@ part statements <<'SQL'
 prepare doubled(int) as select $1 * 2;
 execute doubled(1);
 execute doubled(2);
-select name, parameter_types from pg_prepared_statements;
-select name, parameter_types from pg_prepared_statements;
+select name, parameter_types from pg_prepared_statements where from_sql;
+select name, parameter_types from pg_prepared_statements where from_sql;
 select format('select %s, %L', n, 'of gexec') from generate_series(1, 3) n \gexec
 select 1 as one, 'x' as two \gdesc
 select 5 as five \gset

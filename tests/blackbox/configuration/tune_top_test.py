@@ -111,7 +111,7 @@ def test_live_view_of_an_external_cluster_fits_the_terminal(cluster):
     url = ["--patroni-url", f"http://127.0.0.1:{cluster.primary().rest_port}"]
     assert "PGPASSWORD" in cluster.run("top", *url, code=5).err
     cluster.run("top", "--pooler", "127.0.0.1:port", code=2)
-    environment = cluster.environment(PGPASSWORD=pathlib.Path(cluster.data_dir, "secrets/superuser").read_text().strip())
+    environment = cluster.environment(PGPASSWORD=pathlib.Path(cluster.data_dir, "secrets/superuser").read_text().strip(), **cluster.rest_login())
     assert "25% of the memory" in cluster.run("cluster", "config", "tune", *url, environment=environment).out
     screen, terminal = pty.openpty()
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 24, 100, 0, 0))

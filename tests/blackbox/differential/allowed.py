@@ -1,4 +1,4 @@
-"""The permitted differences between a direct connection and the pooler in transaction mode. docs/pooler-differences.md has the same list.
+"""The permitted differences between a direct connection and the pooler in transaction mode. docs/design/pooler-equivalence.md has the same list.
 
 Code that tolerates a difference, or avoids generating it, cites the identifier.
 """
@@ -8,8 +8,7 @@ ALLOWED = {
         "`pg_backend_pid()`, `pg_stat_activity`, `pg_prepared_statements`, the name of the temporary schema, `LOG` and `DEBUG` messages, "
         "`idle_session_timeout`, a `CONNECTION LIMIT` above zero and a sequence's `CACHE` apply to the server connection, not to the client.",
     "indirect-calls":
-        "Unless `session_tracking = server` is set, the pooler misses the effects of a function that the SQL text does not name, or that has the"
-        " name of a built-in function.",
+        "Unless `session_tracking = server` is set, a client can lose the session state of a function that has the name of a built-in one.",
     "login-revoked":
         "While PostgreSQL refuses a role's logins, its connected clients share the existing server connections or receive the login error. The "
         "pooler tries again after `server_login_retry`. A client whose current role has been dropped or revoked can be disconnected.",
@@ -28,8 +27,9 @@ ALLOWED = {
         "returns after the transaction. The default of a setting such as `TimeZone` also remains if a statement later in the same pipeline has to be "
         "prepared again.",
     "sequence-values":
-        "`lastval()` and `currval()` can fail after the client has changed server connections. The first calls in a pool can return another "
-        "client's value where PostgreSQL would report an error or an older value.",
+        "`lastval()` and `currval()` can fail after the client has changed server connections.",
+    "ambiguous-reset":
+        "A query that may reset a startup parameter fails with 0A000 if the end of its quoted text depends on a setting or the encoding.",
     "reparse":
         "PostgreSQL parses a prepared statement again after events such as DDL, under the settings of that time. If the client has changed a "
         "setting such as `DateStyle` since its Parse, the statement's constants can follow either value. A statement can see a new temporary "

@@ -13,6 +13,7 @@ TEMP_BUFFERS = '^invalid value for parameter "(?i:temp_buffers)": [0-9]'
 PERMITTED_ERRORS = {
     "login-revoked": "permission denied for database|is not permitted to log in|too many connections for (role|database)",
     "sequence-values": "is not yet defined in this session",
+    "ambiguous-reset": "cannot tell where its quoted text ends",
     "extra-errors": f"unnamed prepared statement does not exist|{TEMP_BUFFERS}",
 }
 

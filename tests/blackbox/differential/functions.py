@@ -57,6 +57,9 @@ PATHS = {
              "create cast (hidden.NAME as int) with function hidden.from_NAME", "perform row(1)::hidden.NAME::int"),
 }
 
+# For these, the client can run the body itself, and then names no function.
+OBJECT_PATHS = ("view", "trigger", "deferred", "partition", "rule", "default", "check", "policy", "column", "operator", "cast")
+
 # A redefinition gives one of these objects an effect, or takes it away. public.redefined_EFFECT() reaches all of them.
 REDEFINITIONS = (
     "create or replace function public.redefined_EFFECT() returns void language plpgsql as $$begin CALLS perform hidden.TARGET(1); end$$",
@@ -104,20 +107,28 @@ def redefinition(template, effect, target):
     return template.replace("CALLS", REDEFINED_CALLS).replace("EFFECT", effect).replace("TARGET", target)
 
 
+def expand(text, path, effect):
+    symbol = "#" * (list(EFFECTS).index(effect) + 2)
+    for placeholder, value in ("NAME", f"{path}_{effect}"), ("EFFECT", effect), ("REVERSED", effect[::-1]), ("SYMBOL", symbol):
+        text = text.replace(placeholder, value)
+    return text
+
+
+def use_of_object(path, effect):
+    return expand(PATHS[path][1].replace("perform", "select"), path, effect)
+
+
 def original_definitions():
     return ";\n".join(redefinition(template, effect, "nothing") for effect in REDEFINED_EFFECTS for template in REDEFINITIONS)
 
 
 def setup():
     commands = ["create schema hidden", "create table hidden.sink (n int)"]
-    for number, (effect, body) in enumerate(EFFECTS.items()):
+    for effect, body in EFFECTS.items():
         commands += [f"create function hidden.{effect}(int) returns int language plpgsql as $$begin {body}; return 1; end$$",
                      f"create function hidden.on_{effect}() returns trigger language plpgsql as $$begin {body}; return null; end$$"]
         for path, (objects, call) in PATHS.items():
-            text = f"{objects}; create function public.NAME() returns void language plpgsql as $$begin {call}; end$$"
-            for placeholder, value in ("NAME", f"{path}_{effect}"), ("EFFECT", effect), ("REVERSED", effect[::-1]), ("SYMBOL", "#" * (number + 2)):
-                text = text.replace(placeholder, value)
-            commands.append(text)
+            commands.append(expand(f"{objects}; create function public.NAME() returns void language plpgsql as $$begin {call}; end$$", path, effect))
     # Every client is a member of reader, and can therefore redefine these.
     commands += ["grant create on schema hidden to reader", "set role reader"]
     commands += [f"create table hidden.redefined_{effect} (n int)" for effect in REDEFINED_EFFECTS]

@@ -79,11 +79,7 @@ class Generator:
         return (family is None or family in self.families) and self.random.random() < probability
 
     def program(self):
-        steps = []
-        for client in self.clients:
-            if "sequences" in self.families and client.endswith("1"):  # the first call in each pool (sequence-values)
-                steps += [Connect(client), Send(client, (Query(("select lastval()",)),), "sequences"), Disconnect(client)]
-        steps += [Administer(self.default_change()[0], "role_defaults") for _ in range(3) if self.chance(0.7, "role_defaults")]
+        steps = [Administer(self.default_change()[0], "role_defaults") for _ in range(3) if self.chance(0.7, "role_defaults")]
         actions = ["observe", "write", "reconnect", *(name for name in self.families if name not in MODIFIERS)]
         weights = [WEIGHTS.get(name, 1) for name in actions]
         for action in self.random.choices(actions, weights, k=self.random.choice([40, 80, 120])):

@@ -5,8 +5,7 @@ DATABASE = "shop"
 LOGIN_ROLES = ("ann", "bob", "boss")
 SUPERUSER = "boss"
 
-# Only a function that the client names reaches a trigger or view that changes the session (indirect-calls), and
-# no sequence has a CACHE (backend-identity).
+# No sequence has a CACHE (backend-identity).
 SETUP = """
 grant all on schema public to public;
 alter default privileges grant all on tables to public;

@@ -211,7 +211,9 @@ class Statements:
 
     def function_reach(self, _client):
         effect, path = self.random.choice(list(functions.EFFECTS)), self.random.choice(list(functions.PATHS))
-        call = Statement(f"select {self.call(f'public.{path}_{effect}')}", pins=effect in functions.PINNING_EFFECTS)
+        sql = f"select {self.call(f'public.{path}_{effect}')}"
+        call = Statement(self.random.choice([sql, functions.use_of_object(path, effect)]) if path in functions.OBJECT_PATHS else sql,
+                         pins=effect in functions.PINNING_EFFECTS)
         return self.pick(*[call] * 6, *[FUNCTION_EFFECTS] * 3, "reset work_mem", "reset timezone", "select pg_advisory_unlock_all()")
 
     def shadowing(self, client):

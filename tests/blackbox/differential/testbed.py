@@ -20,9 +20,11 @@ from .runner import Run
 from .settings import read_settings
 
 MAX_CONNECTIONS = 30
+# As in src/model/published_settings.h.
+PRIMARY_STARTS = "pgdba.starts_as_written_by_the_agent_which_no_role_or_database_can_override=1:3"
 # Programs may enable parallel query and JIT compilation, which would only cost time. Autovacuum would invalidate plans at random.
 SERVER_SETTINGS = (f"max_connections={MAX_CONNECTIONS}", "autovacuum=off", "max_worker_processes=0", "jit_provider=none", "max_wal_size=64MB",
-                   "pgdba.starts=1:3")  # without it, transaction recovery holds no commit
+                   PRIMARY_STARTS)  # without it, transaction recovery holds no commit
 OTHER_SESSIONS = "from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid()"
 RESETS_PER_VACUUM = 40
 

@@ -93,7 +93,7 @@ def test_every_file_has_a_checksum_and_the_licences(dist):
     assert len(checked) == 6
     for package in DIST.glob("pgdba*"):
         listing = run(*{".deb": ("dpkg-deb", "--contents"), ".rpm": ("rpm", "-qlvp"), ".gz": ("tar", "-tvf")}[package.suffix], package)
-        assert len(re.findall(r"doc/pgdba/licenses/\S+", listing)) == 8, package
+        assert len(re.findall(r"doc/pgdba/licenses/\S+", listing)) == 9, package
         assert all(re.search(r" (root|0)[/ ]+(root|0) ", line) for line in listing.splitlines()), package
 
 
@@ -180,8 +180,8 @@ def test_the_released_package_is_upgraded_under_load(dist, disk_directory):
         pytest.skip("needs root to boot systemd")
     checkout = pathlib.Path(disk_directory, "released")
     run("git", "clone", "--quiet", "--no-checkout", ROOT, checkout)
-    run("git", "checkout", "--quiet", "54a0882", cwd=checkout)
-    run(checkout / "tools" / "package", "deb", env={**os.environ, "PGDBA_PROGRAM": releases.build("54a0882")}, seconds=600)
+    run("git", "checkout", "--quiet", releases.LATEST.commit, cwd=checkout)
+    run(checkout / "tools" / "package", "deb", env={**os.environ, "PGDBA_PROGRAM": releases.build(releases.LATEST.commit)}, seconds=600)
     (released,) = checkout.glob("build/*.deb")
     tree = tree_for("12", released)
     with contextlib.ExitStack() as stack:

@@ -1,4 +1,4 @@
-"""The current program opens the clusters of every release in harness/releases.py, keeps its interfaces, and updates it while it runs.
+"""The current program opens the clusters of every release in harness/releases.py, keeps its interfaces, and updates the latest one while it runs.
 
 A case named COMMIT-archive starts from the original archives. One named COMMIT-history starts from archives that the released program creates first.
 """
@@ -15,24 +15,21 @@ import pytest
 
 from harness import releases
 from harness.cluster import PROGRAM, fresh_folder
-from harness.nodes import CONFIG_DIR, create, install, join, listed, sign
-from harness.releases import (DEADLINE, NODE_CLUSTER, RELEASES, Servers, UpMachine, executables, file_identity, move_leader, probe, run_on, supervised_pid,
+from harness.nodes import CONFIG_DIR, install, listed, sign
+from harness.releases import (DEADLINE, LATEST, NODE_CLUSTER, RELEASES, Servers, UpMachine, build, executables, file_identity, move_leader, probe, run_on,
                               wait_for_history, wait_for_site, wait_healthy, write_load)
 from harness.traffic import traffic
-from harness.updates import RESTART, assert_no_client_error, install_in_cluster, outdated, postmasters, update_pgdba
+from harness.updates import RESTART, install_in_cluster, outdated, postmasters
 from harness.waiting import wait_until
 
 # The name of the column and its first value differ between the archives.
 ROWS = "select count(*), count(distinct id), max(id) - min(id) from kept as kept (id)"
 EXPECTED_ROWS = "1001|1001|1000"
-NODES = ("pg-primary", "pg-replica-1", "pg-replica-2")
 ALL = list(RELEASES.values())
 WITH_SERVERS = [release for release in ALL if release.servers]
 INSTALLED = "/run/bin/pgdba"  # each server has its own /run
 DATA_PROCESSES = ("supervisor", "agent", "keeper", "pooler", "guardian")
 PROCESSES = {"data": DATA_PROCESSES, "site": DATA_PROCESSES, "witness": ("supervisor", "keeper"), "pooler": ("supervisor", "keeper", "pooler")}
-# The signals of `systemctl restart` under pgdba's units. Here the supervisor starts the service again.
-RESTART_SIGNALS = {"agent": "USR2", "keeper": "TERM", "pooler": "INT"}
 
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the released clusters have fixed ports and paths and run in namespaces"),
@@ -58,17 +55,12 @@ def workspace(program):
 
 
 @pytest.fixture(scope="module")
-def program_of(workspace):
-    return functools.cache(lambda release: release.program(workspace))
-
-
-@pytest.fixture(scope="module")
-def archives_from_history(workspace, program_of):
+def archives_from_history(workspace):
     @functools.cache
     def create_archives(release):
         directory = workspace / release.commit
         directory.mkdir(exist_ok=True)
-        releases.create_archives(release, program_of(release), directory)
+        releases.create_archives(release, build(release.commit), directory)
         return directory
     return create_archives
 
@@ -128,9 +120,7 @@ def check_newer_files_are_refused(machine):
 def etcdctl(machine, *words):
     port = json.loads((machine.directory / "cluster.json").read_text())["etcd"][0]["client_port"]
     tls = machine.directory / "tls"
-    options = [f"--endpoints=127.0.0.1:{port}"]
-    if "--secure-etcd" in machine.release.up_options:
-        options = [f"--endpoints=https://127.0.0.1:{port}", f"--cacert={tls}/etcd-ca.crt", f"--cert={tls}/etcd.crt", f"--key={tls}/etcd.key"]
+    options = [f"--endpoints=https://127.0.0.1:{port}", f"--cacert={tls}/etcd-ca.crt", f"--cert={tls}/etcd.crt", f"--key={tls}/etcd.key"]
     return machine.command("env", "ETCDCTL_API=3", "etcdctl", "--dial-timeout=60s", "--command-timeout=60s", *options, *words).out.split()
 
 
@@ -231,8 +221,7 @@ def test_up_cluster(release, source, archives):
         assert_up_data(machine)
         # `backup enable` includes a switchover.
         assert "pg-replica-1" in json.dumps(assert_switchovers_in_history(release, machine, 2 if release.backup_key else 1, *machine.target))
-        if "--secure-etcd" in release.up_options:
-            check_etcd_requires_a_certificate(machine)
+        check_etcd_requires_a_certificate(machine)
         if release.application:
             check_application(machine)
         if release.rotated:
@@ -244,7 +233,7 @@ def test_up_cluster(release, source, archives):
         check_newer_keys_are_refused(machine, first_leader)
 
         # The probes are expensive. The cluster of the newest release supports those of all records, so the other archives omit them.
-        if source == "history" or release == ALL[-1]:
+        if source == "history" or release == LATEST:
             records = [earlier.records / "offers.json" for earlier in ALL[:ALL.index(release) + 1]]
             probe(machine, "offers.py", PROGRAM, release.up_name, "--against", *records)
         run_on(machine, "down", *machine.target)
@@ -264,55 +253,17 @@ def test_restore_in_place_to_before_the_rotation_keeps_the_current_passwords(rel
             wait_until(f"{node['name']} accepts the rotated password", DEADLINE, lambda: machine.command(*login))
 
 
-@each_state([release for release in ALL if any(release.records.glob("pgdba-*.xz"))], sources=["archive"])
-def test_new_agents_take_over_the_released_guardians(release, archives, workspace):
-    """An update replaces the agents one at a time, and does not stop PostgreSQL, even on the leader."""
-    def postmaster_pids():
-        return [(machine.directory / name / "data" / "postmaster.pid").read_text().split()[0] for name in NODES]
-
-    def executable(name):
-        return file_identity(f"/proc/{machine.first}/root/proc/{supervised(machine, name)}/exe")
-
-    released_program = release.stored_program(workspace)
-    if not released_program:
-        pytest.skip("needs Debian 12 on amd64: the released program is linked against its libraries")
-    with UpMachine(release) as machine:
-        machine.unpack(archives)
-        leader = machine.up(program=released_program)
-        before = postmaster_pids()
-        # The supervisor comes first, because it starts services from its own executable.
-        machine.command("kill", supervised(machine, "supervisor"))
-        wait_until("the supervisor exits", DEADLINE, lambda: "supervisor" not in executables(machine))
-        machine.up()
-        new = executable("supervisor")
-        for name in sorted(NODES, key=lambda name: name == leader):
-            assert executable(name) != new
-            machine.command("kill", "-9", supervised(machine, name))
-            wait_until(f"a new agent on {name}", DEADLINE, lambda: executable(name) == new)
-            assert wait_healthy(machine, *machine.target) == leader
-            assert postmaster_pids() == before, f"replacing the agent of {name} restarted PostgreSQL"
-        move_leader(machine, *machine.target)
-        assert_up_data(machine)
-        assert "pg-replica-1" in json.dumps(assert_switchovers_in_history(release, machine, 1, *machine.target))
-
-
-@each(ALL)
-def test_update_of_a_running_up_cluster(make_cluster, release, program_of):
+def test_update_of_a_running_up_cluster(make_cluster):
     cluster = make_cluster()
-    install_in_cluster(cluster, program_of(release))
+    install_in_cluster(cluster, build(LATEST.commit))
     cluster.up()
     cluster.wait_healthy()
     before = postmasters(cluster)
     with traffic(cluster, "update", writers=4) as journal:
         install_in_cluster(cluster, PROGRAM)
-        assert cluster.run("cluster", "reload").err.count("cannot confirm the reload") == (0 if release.confirms_reload else len(NODES))
-        assert ("too old for an online restart" in cluster.run(*RESTART, seconds=200).err) != release.online_restart
+        assert "cannot confirm the reload" not in cluster.run("cluster", "reload").err
+        cluster.run(*RESTART, seconds=200)
     assert not journal.errors() and postmasters(cluster) == before
-    if not release.online_restart:
-        assert outdated(cluster.status()) == {(None, "pooler")}
-        assert "pgdba versions differ: 0.1.0 on pooler " in cluster.run("status").out
-        cluster.act("stop", "pooler")
-        cluster.act("start", "pooler", wait=True)
     assert not outdated(cluster.status())
 
 
@@ -431,41 +382,26 @@ def wait_for_writes(journal):
     wait_until("50 more acknowledged writes", DEADLINE, lambda: sum(write.sent >= since for write in journal.acknowledged()) >= 50)
 
 
-def restart_by_signals(server, old, new):
-    # Without systemd the supervisor comes first, because it starts services from its own executable.
-    server.command("kill", supervised_pid(server, "supervisor"))
-    wait_until(f"the supervisor of {server.name} exits", DEADLINE, lambda: "supervisor" not in executables(server))
-    run_on(server, "node", "start", "--timeout", DEADLINE, program=INSTALLED)
-    for service, signal in RESTART_SIGNALS.items():
-        assert executables(server)[service] == {old}
-        server.command("kill", "-s", signal, supervised_pid(server, service))
-        wait_until(f"the {service} of {server.name} runs the new program", DEADLINE, lambda: executables(server).get(service) == {new})
-
-
 def update(servers, server, journal):
     """Updates one server, and returns the identity of the new program file."""
     role, before, (old,) = servers.role(server), postmaster_pids(servers), executables(server)["keeper"]
     new = install_program(server, PROGRAM)
     assert new != old
     expected = {process: {old if process == "guardian" else new} for process in PROCESSES[role]}
-    if servers.release.online_restart:
-        done = run_on(server if role in ("data", "site") else servers.all[0], *RESTART, "-o", "json", program=INSTALLED).json()
-        assert done["remaining"] == done["unchecked"] == []
-        assert {(entry["host"], entry["program"]) for entry in done["restarted"]} == {(server.name, name) for name in expected if name != "guardian"}
-    else:
-        restart_by_signals(server, old, new)
+    done = run_on(server if role in ("data", "site") else servers.all[0], *RESTART, "-o", "json", program=INSTALLED).json()
+    assert done["remaining"] == done["unchecked"] == []
+    assert {(entry["host"], entry["program"]) for entry in done["restarted"]} == {(server.name, name) for name in expected if name != "guardian"}
     servers.wait_healthy(INSTALLED)
     wait_for_writes(journal)
     assert postmaster_pids(servers) == before, f"the update of {server.name} restarted PostgreSQL"
     running = executables(server)
-    if servers.release.online_restart and "pooler" in running:
+    if "pooler" in running:
         running["pooler"].discard(old)  # the previous pooler serves its clients until they disconnect
     assert running == expected
     return new
 
 
-@each(WITH_SERVERS)
-def test_rolling_update_under_write_load_loses_no_acknowledged_write(release, program_of):
+def test_rolling_update_under_write_load_causes_no_client_error():
     def hand_over(source, candidate=None):
         move_leader(source, candidate=candidate and candidate.name, replicas=servers.replicas, program=INSTALLED)
         wait_for_writes(journal)
@@ -473,8 +409,10 @@ def test_rolling_update_under_write_load_loses_no_acknowledged_write(release, pr
     def runs_only(server, identity):
         return executables(server) == dict.fromkeys(PROCESSES[servers.role(server)], {identity})
 
-    with Servers(release) as servers:
-        old = {server: install_program(server, program_of(release)) for server in servers.all}
+    released_program = build(LATEST.commit)
+    released_version = subprocess.check_output([released_program, "--version"], text=True).split()[1]
+    with Servers(LATEST) as servers:
+        old = {server: install_program(server, released_program) for server in servers.all}
         servers.create(INSTALLED)
         assert all(runs_only(server, old[server]) for server in servers.all)
         leader = servers.wait_healthy(INSTALLED)
@@ -486,7 +424,7 @@ def test_rolling_update_under_write_load_loses_no_acknowledged_write(release, pr
             new = {first: update(servers, first, journal)}
             versions = run_on(first, "status", "-o", "json", program=INSTALLED).json()["versions"]
             for kind in ("members", "poolers"):
-                assert [entry["name"].partition("-")[0] for entry in versions[kind] if entry["version"] != "0.1.0"] == [first.name], versions
+                assert [entry["name"].partition("-")[0] for entry in versions[kind] if entry["version"] != released_version] == [first.name], versions
             # Mixed versions: the old program hands over to the new one, and the new one back to an old one.
             hand_over(leader, first)
             for server in servers.all:
@@ -495,8 +433,7 @@ def test_rolling_update_under_write_load_loses_no_acknowledged_write(release, pr
             hand_over(first, last)
             new[last] = update(servers, last, journal)
             assert servers.wait_healthy(INSTALLED) is last, "updating the leader caused a failover"
-            if release.online_restart:
-                assert [write for write in journal.snapshot() if write.outcome != "ok"] == [] and journal.refusals == 0
+            assert [write for write in journal.snapshot() if write.outcome != "ok"] == [] and journal.refusals == 0
 
             # A guardian keeps its program until its PostgreSQL restarts.
             for server in (first, *servers.having("site")):
@@ -513,19 +450,3 @@ def test_rolling_update_under_write_load_loses_no_acknowledged_write(release, pr
         assert_server_data(servers)
         for site in servers.having("site"):
             wait_for_result(servers, site, "select count(*) from journal", psql(servers, first, "select count(*) from journal"))
-
-
-@each([release for release in WITH_SERVERS if not release.online_restart])
-def test_restart_pending_updates_servers_without_online_restart(servers, release, program_of):
-    db = servers(2)
-    for server in db:
-        server.command("cp", PROGRAM, "/run/pgdba")
-        update_pgdba(server, program_of(release))
-    join(db[1], create(db[0]))
-    with write_load(db) as journal:
-        for server in db:
-            update_pgdba(server, "/run/pgdba")
-        assert "db1 was not checked for updates (it runs an older pgdba)" in db[1].pgdba(*RESTART, seconds=200).err
-        db[0].pgdba(*RESTART, seconds=200)
-        assert_no_client_error(journal)
-    assert outdated(db[0].pgdba("status", "-o", "json").json()) == {("db1", "pooler"), ("db2", "pooler")}

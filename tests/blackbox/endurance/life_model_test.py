@@ -10,7 +10,7 @@ from life import commands
 from life.advice import DISCARDS_DATA, commands_in
 from life.environments import ENVIRONMENTS
 from life.faults import FAULT_KINDS
-from life.generator import KINDS, draw, tour
+from life.generator import KINDS, TOURS, draw, tour
 from life.kinds import State
 from life.ledger import Loss, compare
 from life.plan import Failure, Plan, Setup, Step
@@ -32,7 +32,7 @@ def test_every_command_has_a_step_or_a_reason(program):
 
 def test_the_tours_complete_every_kind_of_step():
     completed = {"faults"}
-    for plan in map(tour, ENVIRONMENTS):
+    for plan in map(tour, TOURS):
         state = State.initial(plan.setup)
         for kind in (KINDS[step.kind] for step in plan.steps):
             assert kind.applies(state), kind.name

@@ -79,7 +79,9 @@ def test_a_primary_lost_with_one_of_two_replicas_wants_a_person(stopped, stalled
         wait_until("the server is stopped", 30, lambda: last.postmaster() is None)
         wait_until("the plan is the same", 30, plan)
     assert stopped.primaries() == []
-    stopped.run("cluster", "recover", "--name", stopped.name, "--yes")
+    assert "Strict mode is suspended" in stopped.run("cluster", "recover", "--name", stopped.name, "--yes").err
     assert last.is_primary() and rows(stopped) == "1000"
+    last.sql("create table alone ()", 60)
     stopped.run("start", "--name", stopped.name)
     assert stopped.wait_healthy() is last
+    wait_until("strict mode returns", 30, lambda: '"synchronous_mode_strict": true' in last.rest("/config")[1])

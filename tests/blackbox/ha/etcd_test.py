@@ -13,9 +13,9 @@ from harness.processes import paused
 from harness.waiting import wait_until
 
 
-def ask_etcd(endpoint, path, **body):
+def ask_etcd(context, endpoint, path, **body):
     request = urllib.request.Request(endpoint + path, json.dumps(body).encode(), {"Content-Type": "application/json"})
-    with urllib.request.urlopen(request, timeout=10) as answer:
+    with urllib.request.urlopen(request, timeout=10, context=context) as answer:
         return json.load(answer)
 
 
@@ -35,13 +35,14 @@ def test_the_lock_is_taken_back_when_etcd_ends_a_renewed_lease(cluster, agent_de
     """etcd 3.4.23 did, after its leader had been stalled: the primary stopped, and another one was elected, for nothing."""
     leader = cluster.primary()
     before, since = keys(cluster), started(leader)
+    tls = cluster.etcd_context()
     etcd, agent = cluster.etcd_endpoints()[0], leader.agent().pid  # these scan all processes, which must not extend the delay
     with Journal(cluster.endpoints, burst=True) as journal:
         wait_until("some writes before", 30, lambda: journal.count("ok") >= 20)
-        leases = ask_etcd(etcd, "/v3/lease/leases")["leases"]
+        leases = ask_etcd(tls, etcd, "/v3/lease/leases")["leases"]
         with paused(agent) if agent_delay else contextlib.nullcontext():
             for lease in leases:
-                ask_etcd(etcd, "/v3/lease/revoke", ID=lease["ID"])
+                ask_etcd(tls, etcd, "/v3/lease/revoke", ID=lease["ID"])
             time.sleep(agent_delay)
         wait_until("there is another leader key", 20, lambda: keys(cluster).get("leader", before["leader"]) != before["leader"])
         now = time.monotonic()
@@ -57,10 +58,10 @@ def test_a_full_etcd_stops_nobody(cluster):
     """Puts were refused (alarm NOSPACE), so every primary stopped at the end of its lease, and nobody could be elected."""
     leader = cluster.primary()
     since = started(leader)
-    etcd = cluster.etcd_endpoints()[0]
-    member = ask_etcd(etcd, "/v3/maintenance/status")["header"]["member_id"]
+    tls, etcd = cluster.etcd_context(), cluster.etcd_endpoints()[0]
+    member = ask_etcd(tls, etcd, "/v3/maintenance/status")["header"]["member_id"]
     ttl = json.loads(keys(cluster)["config"][0])["ttl"]
-    ask_etcd(etcd, "/v3/maintenance/alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
+    ask_etcd(tls, etcd, "/v3/maintenance/alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
     try:
         with Journal(cluster.endpoints, burst=True) as journal:
             full = time.monotonic()
@@ -80,9 +81,9 @@ def test_a_full_etcd_stops_nobody(cluster):
 def test_doctor_does_not_advise_recovery_while_etcd_is_full(make_cluster):
     cluster = make_cluster()
     cluster.up()
-    leader, etcd = cluster.primary(), cluster.etcd_endpoints()[0]
-    member = ask_etcd(etcd, "/v3/maintenance/status")["header"]["member_id"]
-    ask_etcd(etcd, "/v3/maintenance/alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
+    leader, tls, etcd = cluster.primary(), cluster.etcd_context(), cluster.etcd_endpoints()[0]
+    member = ask_etcd(tls, etcd, "/v3/maintenance/status")["header"]["member_id"]
+    ask_etcd(tls, etcd, "/v3/maintenance/alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
     cluster.run("kill", leader.name, "--name", cluster.name, "--no-wait", "--yes")
     wait_until("there is no leader", 60, lambda: "no leader" in cluster.status(code=None)["problems"], every=1)
     advice = cluster.run("doctor", "--name", cluster.name, code=None).out
@@ -92,7 +93,7 @@ def test_doctor_does_not_advise_recovery_while_etcd_is_full(make_cluster):
 
 def test_status_names_an_etcd_that_ends_renewed_leases(cluster):
     """Debian 12's 3.4.23 does; a primary that loses its lock for nothing should not be a riddle."""
-    version = ask_etcd(cluster.etcd_endpoints()[0], "/v3/maintenance/status")["version"]
+    version = ask_etcd(cluster.etcd_context(), cluster.etcd_endpoints()[0], "/v3/maintenance/status")["version"]
     if tuple(int(part) for part in version.split("-")[0].split(".")) >= (3, 4, 31):
         pytest.skip(f"needs etcd older than 3.4.31; this is {version}")
     told = " ".join(cluster.status()["etcd_notes"])
@@ -103,12 +104,12 @@ def test_status_names_an_etcd_that_ends_renewed_leases(cluster):
 def test_a_configuration_change_survives_a_transfer_of_the_etcd_leadership(cluster, leader):
     """During a transfer, etcd's leader refuses its own clients with "raft proposal dropped", and discards forwarded writes without a response."""
     def status(endpoint):
-        return ask_etcd(endpoint, "/v3/maintenance/status")
+        return ask_etcd(tls, endpoint, "/v3/maintenance/status")
 
     def transfer(source, target):
-        ask_etcd(source, "/v3/maintenance/transfer-leadership", targetID=ids[target])
+        ask_etcd(tls, source, "/v3/maintenance/transfer-leadership", targetID=ids[target])
 
-    endpoints, node = sorted(cluster.etcd_endpoints()), cluster.primary()
+    tls, endpoints, node = cluster.etcd_context(), sorted(cluster.etcd_endpoints()), cluster.primary()
     ids = {endpoint: status(endpoint)["header"]["member_id"] for endpoint in endpoints}
     source, target = endpoints[leader], endpoints[leader - 1]
     transfer(next(endpoint for endpoint in endpoints if status(endpoint)["leader"] == ids[endpoint]), source)

@@ -19,13 +19,16 @@ def turn_on(cluster, archive_command, *more):
 
 
 def wal_since(cluster, first):
-    """The segments that a recovery from `first` on would ask for along the primary's history."""
-    leader = cluster.primary()
-    now = leader.sql("select pg_switch_wal() - '0/0'")[0]
-    newest = int(leader.sql("select pg_walfile_name(pg_current_wal_lsn())")[0][:8], 16)
+    return segments_since(cluster.primary().sql, first)
+
+
+def segments_since(sql, first):
+    """The segments that a recovery from `first` on would ask for along the primary's history. `sql` queries the primary."""
+    now = sql("select pg_switch_wal() - '0/0'")[0]
+    newest = int(sql("select pg_walfile_name(pg_current_wal_lsn())")[0][:8], 16)
     begins = {1: 0}
     if newest > 1:
-        history = leader.sql(f"select pg_read_file('pg_wal/{newest:08X}.history')")[0]
+        history = sql(f"select pg_read_file('pg_wal/{newest:08X}.history')")[0]
         for line in re.findall(r"^(\d+)\s+([0-9A-F]+)/([0-9A-F]+)", history, re.M):
             begins[int(line[0]) + 1] = (int(line[1], 16) << 32 | int(line[2], 16)) // SEGMENT
     wanted = set()

@@ -9,6 +9,7 @@ import pwd
 import re
 import shutil
 import signal
+import ssl
 import subprocess
 import tempfile
 import weakref
@@ -144,6 +145,11 @@ class Cluster:
     def environment(self, **more):
         kept = {key: value for key, value in os.environ.items() if key in ("PATH", "TERM", "ASAN_OPTIONS", "TSAN_OPTIONS")}
         return {**kept, "HOME": self.home, "LANG": "C.UTF-8", "PGDBA_LOG_ACTIONS": "1", **more}
+
+    def rest_login(self):
+        """The variables for commands that reach the cluster by its address."""
+        with open(os.path.join(self.data_dir, "secrets", "rest")) as file:
+            return {"PGDBA_REST_USER": "pgdba", "PGDBA_REST_PASSWORD": file.read().strip()}
 
     def popen(self, *arguments, stdin=subprocess.DEVNULL, **more):
         return subprocess.Popen([self.program, *map(str, arguments)], stdin=stdin, stdout=subprocess.PIPE,
@@ -282,11 +288,28 @@ class Cluster:
     def etcd_endpoints(self):
         found = []
         for process in self.etcds():
-            found += re.findall(r"--listen-client-urls[= ](http://127\.0\.0\.1:\d+)", process.command)
+            found += re.findall(r"--listen-client-urls[= ](https?://127\.0\.0\.1:\d+)", process.command)
         return found
 
+    def etcd_files(self):
+        """The CA certificate, the client certificate and its key."""
+        return [os.path.join(self.data_dir, "tls", name) for name in ("etcd-ca.crt", "etcd.crt", "etcd.key")]
+
+    def etcd_context(self):
+        authority, certificate, key = self.etcd_files()
+        context = ssl.create_default_context(cafile=authority)
+        context.load_cert_chain(certificate, key)
+        return context
+
+    def etcd_pooler_settings(self):
+        """For another pooler that runs as the cluster's owner."""
+        files = dict(zip(("cluster_dcs_ca_file", "cluster_dcs_cert_file", "cluster_dcs_key_file"), self.etcd_files()))
+        return {"cluster_dcs": self.etcd_endpoints()[0].replace("https", "etcds"), **files}
+
     def etcdctl(self, *arguments):
-        done = subprocess.run(["etcdctl", "--endpoints", ",".join(self.etcd_endpoints()), *arguments], capture_output=True, text=True,
+        endpoints = ",".join(self.etcd_endpoints())
+        tls = [f"--{option}={path}" for option, path in zip(("cacert", "cert", "key"), self.etcd_files())] if "https:" in endpoints else []
+        done = subprocess.run(["etcdctl", "--endpoints", endpoints, *tls, *arguments], capture_output=True, text=True,
                               timeout=20, env={**os.environ, "ETCDCTL_API": "3"})
         assert done.returncode == 0, done.stderr
         return done.stdout

@@ -164,23 +164,26 @@ class Journal:
                     ports.append(ports.pop(0))  # whichever was asked first may be frozen
                     self._stop.wait(self.reconnect_pause)
                     continue
-            with self._lock:
-                value = next(self._ids)
-            sent = time.monotonic()
-            answer = session.query(self.insert, self.write_patience * slack.factor, (value, number))
-            write = Write(value, answer.outcome, sent, time.monotonic(), session.port,
-                          int(answer.value) if answer.value else 0, answer.text)
-            with self._lock:
-                self.writes.append(write)
-            if answer.outcome == "ok":
+            write = self.write_once(session, number, self.write_patience * slack.factor)
+            if write.outcome == "ok":
                 slack.answered()
             else:
-                slack.failed(write.answered - sent >= self.write_patience * slack.factor)
+                slack.failed(write.answered - write.sent >= self.write_patience * slack.factor)
                 session.close()
                 session = None
             self._stop.wait(self._current_pause())
         if session is not None:
             session.close()
+
+    def write_once(self, session, writer, seconds):
+        with self._lock:
+            value = next(self._ids)
+        sent = time.monotonic()
+        answer = session.query(self.insert, seconds, (value, writer))
+        write = Write(value, answer.outcome, sent, time.monotonic(), session.port, int(answer.value) if answer.value else 0, answer.text)
+        with self._lock:
+            self.writes.append(write)
+        return write
 
     def _current_pause(self):
         slow = self.burst and len(self.writes) - self._burst_start > self.writers * self.BURST_SECONDS / self.pause

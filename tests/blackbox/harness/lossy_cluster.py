@@ -8,6 +8,7 @@ import functools
 import http.client
 import os
 import re
+import select
 import socket
 import threading
 
@@ -23,11 +24,12 @@ DATABASES = {"postgres": "role=primary", "postgres_ro": "dbname=postgres role=re
 
 
 class EtcdLink(Link):
-    """Replaces the members' ports in etcd's responses with those of the relay."""
+    """Replaces the members' ports in etcd's responses with those of the relay. The pooler's side has no TLS."""
 
-    def __init__(self, relay, proxy, client):
+    def __init__(self, relay, context, proxy, client):
         super().__init__(proxy, client)
         self.relay = relay
+        self.server = context.wrap_socket(self.server, server_hostname="127.0.0.1", do_handshake_on_connect=False)
 
     def rewrite(self, match):
         value = base64.b64decode(match[0])
@@ -35,16 +37,30 @@ class EtcdLink(Link):
             value = value.replace(b"127.0.0.1:%d/" % port, b"127.0.0.1:%d/" % proxy.port)
         return base64.b64encode(value)
 
-    def forward_requests(self):
-        with contextlib.suppress(OSError):
-            while chunk := self.client.recv(65536):
-                self.server.sendall(chunk)
-        shut_down(self.server, socket.SHUT_RDWR)
+    def forward_request(self, requests):
+        """False if the pooler has closed the connection."""
+        head = b""
+        while not head.endswith(b"\r\n\r\n"):
+            if not (line := requests.readline()):
+                return False
+            head += line
+        length = re.search(rb"(?im)^content-length: *(\d+)", head)
+        self.server.sendall(head + requests.read(int(length[1]) if length else 0))
+        return True
+
+    def close_with_client(self):
+        """Ends a watch. Only one thread may use a TLS connection, so this shuts down the socket below it."""
+        with contextlib.suppress(OSError, ValueError):
+            events = select.poll()
+            events.register(self.client, select.POLLRDHUP)
+            events.poll()
+            socket.socket.shutdown(self.server, socket.SHUT_RDWR)
 
     def transfer(self):
-        threading.Thread(target=self.forward_requests, daemon=True).start()
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            while True:
+        threading.Thread(target=self.close_with_client, daemon=True).start()
+        with contextlib.suppress(OSError, http.client.HTTPException), self.client.makefile("rb") as requests:
+            self.server.do_handshake()
+            while self.forward_request(requests):
                 with http.client.HTTPResponse(self.server) as response:
                     response.begin()
                     self.client.sendall(f"HTTP/1.1 {response.status} {response.reason}\r\nTransfer-Encoding: chunked\r\n\r\n".encode())
@@ -54,7 +70,7 @@ class EtcdLink(Link):
                         line = re.sub(rb'(?<="clientURLs":\[)[^]]+', b'"http://127.0.0.1:%d"' % self.proxy.port, line)
                         self.client.sendall(b"%x\r\n%s\r\n" % (len(line), line))
                     self.client.sendall(b"0\r\n\r\n")
-        shut_down(self.client)
+        shut_down(self.client, socket.SHUT_RDWR)
 
 
 class LossyPooler(Pooler):
@@ -71,15 +87,15 @@ class LossyCluster:
     def __init__(self, cluster):
         self.cluster = cluster
         self.relay = Relay(cluster.nodes.values())
-        self.etcd = Proxy(int(cluster.etcd_endpoints()[0].rpartition(":")[2]), functools.partial(EtcdLink, self.relay))
+        self.etcd = Proxy(int(cluster.etcd_endpoints()[0].rpartition(":")[2]), functools.partial(EtcdLink, self.relay, cluster.etcd_context()))
 
     @contextlib.contextmanager
     def pooler(self, databases=DATABASES, relayed=True, roles=(), **settings):
         """A running pooler in transaction mode. It trusts the user postgres, the user admin on the console, and `roles`, whose password is "secret"."""
         with open(self.cluster.endpoints.passfile) as file:
             password = re.search(r"^(?:[^:\n]*:){3}postgres:(.*)", file.read(), re.M)[1]
-        etcd = f"127.0.0.1:{self.etcd.port}" if relayed else self.cluster.etcd_endpoints()[0].removeprefix("http://")
-        defaults = {"cluster_dcs": f"etcd://{etcd}", "cluster_scope": self.cluster.name, "pool_mode": "transaction", "max_prepared_statements": 200,
+        etcd = {"cluster_dcs": f"etcd://127.0.0.1:{self.etcd.port}"} if relayed else self.cluster.etcd_pooler_settings()
+        defaults = {**etcd, "cluster_scope": self.cluster.name, "pool_mode": "transaction", "max_prepared_statements": 200,
                     "server_tls_sslmode": "disable", "admin_users": "admin"}
         with open_folder() as directory:
             users = f'"postgres" "{password}"\n"admin" ""\n' + "".join(f'"{role}" "secret"\n' for role in roles)

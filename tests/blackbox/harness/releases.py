@@ -8,10 +8,8 @@ import contextlib
 import ctypes
 import dataclasses
 import itertools
-import lzma
 import os
 import pathlib
-import platform
 import re
 import shutil
 import subprocess
@@ -53,8 +51,6 @@ class Release:
     app_password: str = "unused"  # of the role `app`
     switchover_reason: str = "switchover"  # how the reason of a switchover begins in `cluster history`
     rotated: bool = False  # `cluster rotate-passwords` ran once in each cluster
-    online_restart: bool = False  # `cluster restart --pending` can replace all of its services
-    confirms_reload: bool = False  # its agents answer `cluster reload` after the effect
 
     @property
     def records(self):
@@ -73,18 +69,6 @@ class Release:
             pytest.skip(f"needs the release archives of {self.commit} in {directory}")
         return directory
 
-    def stored_program(self, directory):
-        """Unpacks the program in tests/released into `directory`. None if there is none, or if this system lacks its libraries."""
-        stored, path = self.records / "pgdba-debian12-amd64.xz", pathlib.Path(directory, f"pgdba-{self.commit}")
-        if not stored.exists() or (platform.freedesktop_os_release().get("VERSION_CODENAME"), platform.machine()) != ("bookworm", "x86_64"):
-            return None
-        path.write_bytes(lzma.decompress(stored.read_bytes()))
-        path.chmod(0o755)
-        return str(path)
-
-    def program(self, directory):
-        return self.stored_program(directory) or build(self.commit)
-
 
 # Oldest first.
 RELEASES = {release.commit: release for release in (
@@ -92,8 +76,12 @@ RELEASES = {release.commit: release for release in (
     Release("769dd78", "kept2", 22000, backup_key="Kept2backupKeyKept2backupKey0000", servers=("data", "data", "data"), app_password="Kept2appPassw0rd"),
     Release("54a0882", "kept3", 23000, up_options=("--profile", "standard", "--secure-etcd"), backup_key="Kept3backupKeyKept3backupKey0000",
             restore_target="before-late", application="shop", servers=("data", "data", "witness", "pooler", "site"), node_options=("--require-tls",),
-            server_memory_mb=24576, app_password="Kept3appPassw0rd", rotated=True, online_restart=True),
+            server_memory_mb=24576, app_password="Kept3appPassw0rd", rotated=True),
+    Release("639e9f3", "kept4", 24000, up_options=("--profile", "standard", "--secure-etcd"), backup_key="Kept4backupKeyKept4backupKey0000",
+            restore_target="before-late", application="shop", servers=("data", "data", "witness", "pooler", "site"), node_options=("--require-tls",),
+            server_memory_mb=24576, app_password="Kept4appPassw0rd", rotated=True),
 )}
+LATEST = list(RELEASES.values())[-1]  # the only release whose running programs are supported
 
 
 def build(commit):

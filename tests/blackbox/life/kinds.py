@@ -18,9 +18,12 @@ class State:
     old_data: bool = False  # of an in-place restore
     removed_server: bool = False
     monitoring: bool = False
+    own_archive: bool = False
 
     @classmethod
     def initial(cls, setup):
+        if setup.own_archive:
+            return cls(servers=False, backups="unsupported", upgrade="finished", own_archive=True)
         return cls(servers=setup.environment == "servers", backups="new" if setup.version < NEWEST_WITH_BACKUPS else "unsupported")
 
     @property

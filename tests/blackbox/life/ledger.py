@@ -1,13 +1,19 @@
 """The journal, and which of its writes a restore, a rollback or a forced promotion may or must discard."""
+import contextlib
 import dataclasses
 import itertools
+import threading
 import time
 
-from harness.client import ask_all
-from harness.journal import Journal, second_primary
+from psycopg import OperationalError
+
+from harness.client import Session, ask_all
+from harness.journal import CheckedThread, Journal, second_primary
 from harness.waiting import wait_until
 
 from .plan import require
+
+LOGIN = "user=clerk password=clerk dbname=books gssencmode=disable target_session_attrs=read-write"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -36,24 +42,52 @@ class Poolers:
 
     ports = (6432,)
 
-    def __init__(self, environment):
-        self.environment, self.turns = environment, itertools.count()
+    def __init__(self, environment, direct):
+        self.environment, self.turns, self.has_direct = environment, itertools.count(), direct
+
+    @property
+    def direct(self):
+        """The address with which libpq finds the primary without a pooler."""
+        members = self.environment.members
+        return [f"host={','.join(member.host for member in members)} port={','.join(str(member.port) for member in members)}"] if self.has_direct else []
 
     def conninfo(self, ports=None, read_write=True):
         poolers = self.environment.poolers + [site.pooler for site in [self.environment.site] if site]
-        return f"{poolers[next(self.turns) % len(poolers)]} user=clerk password=clerk dbname=books gssencmode=disable target_session_attrs=read-write"
+        addresses = poolers + self.direct
+        return f"{addresses[next(self.turns) % len(addresses)]} {LOGIN}"
 
 
 class Ledger(Journal):
     reconnect_pause = 0.5
 
-    def __init__(self, environment):
-        super().__init__(Poolers(environment), writers=2, pause=0.1, patience=10, write_patience=30, most_slack=1)
+    def __init__(self, environment, direct):
+        """With `direct`, every second connection bypasses the pooler."""
+        super().__init__(Poolers(environment, direct), writers=2, pause=0.1, patience=10, write_patience=30, most_slack=1)
         self.losses = ()
         self.timelines_since = 0  # an upgrade or a restore can reuse timeline numbers
 
     def prepare(self):
         """database.py creates the table."""
+
+    def connect_without_warnings(self, pooler):
+        """Session would take PostgreSQL's warning of a canceled wait for an unknown outcome. Applications do not."""
+        return Session(f"{pooler} {LOGIN} options='-c client_min_messages=error'", 3)
+
+    def write_with_timeout(self, session, seconds):
+        """Like a driver, sends a cancel request after `seconds` and then waits for the answer. Returns the running thread, which closes the session."""
+        def write():
+            with contextlib.closing(session):
+                self.write_once(session, self.writers, self.write_patience)
+
+        def cancel():
+            with contextlib.suppress(OperationalError):  # another fault has stopped the pooler
+                request.cancel()
+
+        request, client, timeout = session.connection.get_cancel(), CheckedThread(write), threading.Timer(seconds, cancel)
+        timeout.daemon = True
+        client.start()
+        timeout.start()
+        return client
 
     def wait_for_write(self, seconds):
         now = time.monotonic()

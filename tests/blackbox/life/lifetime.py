@@ -7,6 +7,7 @@ import time
 import traceback
 
 from harness.restore_oracle import Contents, read_contents
+from harness.waiting import wait_until
 
 from . import database, healing
 from .backup_steps import check_repository
@@ -17,8 +18,10 @@ from .kinds import State
 from .ledger import Ledger, Loss
 from .operations import Operator, Refusal
 from .plan import Failure, Violation, require
+from .storage import Storage
 
 LOG_LINES = 40
+CHECKSUM = "select count(*), sum(hashint8(id)::bigint) from journal"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -37,10 +40,11 @@ class Life:
     def __init__(self, setup, transcript):
         self.setup, self.transcript, self.state = setup, transcript, State.initial(setup)
         self.environment = ENVIRONMENTS[setup.environment](setup, transcript)
-        self.operator, self.ledger = Operator(self), Ledger(self.environment)
+        self.operator, self.ledger = Operator(self), Ledger(self.environment, direct=setup.own_archive)
         self.workload, self.credentials = database.Workload(self), Credentials()
         self.has_schema = False
         self.parameters = {}  # those that the steps have set
+        self.physical_slots, self.storage = set(), None
         self.restore_points, self.rollback_point = [], None
         # As of the last time that the cluster was healthy.
         self.primary, self.replicas, self.kept, self.version, self.paused = None, [], [], setup.version, False
@@ -87,6 +91,8 @@ class Life:
         self.environment.create(self.operator)
         database.create(self)
         self.has_schema = True
+        if self.setup.own_archive:
+            self.storage = Storage(self)
         self.environment.enter_context(self.ledger)
         self.check()
 
@@ -117,6 +123,14 @@ class Life:
                 require(actual == value, "effect", f"{name} is {actual} on {member.name}, not {value}")
         check_repository(self)
 
+    def check_at_end(self):
+        self.transcript.note("final checks")
+        if self.storage:
+            self.storage.check()
+        self.ledger.stop()
+        wait_until("all members have the same journal", 120,
+                   lambda: len({tuple(database.query(member.address, CHECKSUM, "books")) for member in self.running}) == 1, every=0.5)
+
     def check_data(self, address, writes=None):
         self.ledger.verify_against(database.conninfo(address, "books"), writes)
         contents = read_contents(lambda statement, name: database.query(address, statement, name))
@@ -145,6 +159,7 @@ def run_plan(plan, transcript, deadline=float("inf")):
                     break
                 started += 1
                 life.take(step)
+            life.check_at_end()
         except Violation as error:
             return Failure(plan.with_steps(plan.steps[:started]), error.check, str(error), str(transcript), life.logs())
         except Exception as error:

@@ -120,12 +120,13 @@ class Operator:
 
     def play_faults(self, watch=True):
         """`watch` compares `status --check` with the cluster meanwhile, which requires that its members and its role stay the same."""
-        Faults(self.life.environment, self.transcript, FalseOk(self.life).poll if watch else lambda: None).play(self.step.faults)
+        Faults(self.life.environment, self.life.ledger, self.transcript, FalseOk(self.life).poll if watch else lambda: None).play(self.step.faults)
 
     def configuration(self):
-        """What faults do not change. The advice may end a pause."""
+        """What faults do not change. The advice may end a pause, and the leader maintains strict mode."""
         settings = self.life.machine().pgdba("cluster", "config", "show", "-o", "json").json()
-        settings.get("config", settings).pop("pause", None)
+        for name in ("pause", "synchronous_mode_strict", "pgdba_strict"):
+            settings.get("config", settings).pop(name, None)
         return settings, self.life.sql(CATALOG)
 
     def require_refusal(self, machine, words):

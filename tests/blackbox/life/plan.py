@@ -12,6 +12,7 @@ class Setup:
     slot: bool = False  # the database has a logical replication slot
     plain: bool = False  # it has no login trigger, and no index that depends on the search path
     installed: bool = False  # the distribution's programs are used, so there is no version to upgrade to
+    own_archive: bool = False  # the cluster has an archive_command of its own, and therefore neither backups nor an upgrade
 
 
 @dataclasses.dataclass(frozen=True)

@@ -4,13 +4,13 @@ import itertools
 import time
 
 from .commands import WITH_STEP
-from .faults import FAULT_KINDS
+from .faults import FAULT_KINDS, OLDER_COPY
 from .generator import KINDS, draw
 from .lifetime import run_plan
 from .shrinker import shrink
 from .transcript import Transcript
 
-EXPECTED = {"step": set(KINDS), "command": WITH_STEP, "fault": set(FAULT_KINDS["servers"]), "advice": set(),
+EXPECTED = {"step": set(KINDS), "command": WITH_STEP, "fault": {*FAULT_KINDS["servers"], OLDER_COPY}, "advice": set(),
             "disturbance": {"SIGINT", "SIGKILL", "faults during a command", "repetition", "refusal"}}
 
 

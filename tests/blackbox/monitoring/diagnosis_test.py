@@ -94,7 +94,8 @@ def test_doctor_without_credentials_says_which_checks_did_not_run(cluster):
         file.write("127.0.0.1:1:*:app:secret\n")
     assert unchecked(PGPASSFILE=other_server) == (False, ["advice"] * 3)
     assert unchecked(PGPASSWORD="mistyped") == (False, ["soon"] * 3)
-    assert unchecked(PGPASSFILE=cluster.endpoints.passfile) == (True, [])
+    assert unchecked(PGPASSFILE=cluster.endpoints.passfile) == (False, [])
+    assert unchecked(PGPASSFILE=cluster.endpoints.passfile, **cluster.rest_login()) == (True, [])
 
 
 def test_doctor_reports_a_leader_without_free_connections(cluster):

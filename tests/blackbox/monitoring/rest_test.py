@@ -14,6 +14,7 @@ import urllib.request
 import pytest
 
 from harness.journal import Journal
+from harness.manual import manual
 from harness.waiting import stays, wait_until
 
 
@@ -48,12 +49,41 @@ def test_patroni_and_cluster_say_what_is_true(cluster):
         assert all(member["state"] == "streaming" for name, member in members.items() if name != leader.name)
 
 
+def test_reading_the_config_needs_the_password(cluster):
+    """Any client could read a key in archive_command."""
+    def advice():
+        return [each["command"] for each in cluster.run("doctor", "--json", code=None).json()["findings"] if each["check"] == "configuration access"]
+
+    def mistakes(*target):
+        warnings = cluster.run("status", *target, "-o", "json", code=None).json()["warnings"]
+        return [text.partition("; see pgdba doctor")[0] for text in warnings if "; see pgdba doctor" in text and text.startswith(("sync", "postgresql."))]
+
+    node = cluster.primary()
+    assert [each.rest("/config", login=False)[0] for each in cluster.nodes.values()] == [401] * 3 and advice() == []
+    change = {"synchronous_mod": "KEY", "postgresql": {"parameters": {"archive_command": "true KEY", "wal_level": "minimal"}}}
+    assert node.rest("/config", "PATCH", change)[0] == 200
+    assert "true KEY" in cluster.run(*manual("pgdba cluster config show").split()[1:]).out
+    anonymous = ("--patroni-url", ",".join(f"http://127.0.0.1:{each.rest_port}" for each in cluster.nodes.values()))
+    assert "PGDBA_REST_PASSWORD" in cluster.run("cluster", "config", "show", *anonymous, code=3).err
+    assert len(mistakes()) == 2 and mistakes(*anonymous) == mistakes()
+    for path in ("/pgdba/config/summary", "/patroni", "/cluster", "/metrics", "/health"):
+        status, text = node.rest(path, login=False)
+        assert status == 200 and "KEY" not in text, path
+
+    assert node.rest("/config", "PATCH", {"synchronous_mod": None, "pgdba_access": {"config_login": None},
+                                          "postgresql": {"parameters": {"archive_command": None, "wal_level": "replica"}}})[0] == 200
+    assert node.rest("/config", login=False)[0] == 200
+    (command,) = advice()
+    cluster.run(*command.split()[1:], "--yes")
+    assert node.rest("/config", login=False)[0] == 401
+
+
 def test_config_is_read_and_patched(cluster):
     node = cluster.replicas()[0]
     assert node.rest("/config", "PATCH", {"maximum_lag_on_failover": 2000000}, login=False)[0] == 401
     status, text = node.rest("/config", "PATCH", {"maximum_lag_on_failover": 2000000})
     assert status == 200 and json.loads(text)["maximum_lag_on_failover"] == 2000000
-    assert json.loads(node.rest("/config", login=False)[1])["maximum_lag_on_failover"] == 2000000
+    assert json.loads(node.rest("/config")[1])["maximum_lag_on_failover"] == 2000000
     assert node.rest("/config", "PATCH", {"maximum_lag_on_failover": None})[0] == 200
 
 
@@ -220,10 +250,10 @@ NO_OBJECT = {"empty": "", "open": "{", "list": "[]", "null": "null", "number": "
     pytest.param("POST", "/switchover", '{"leader": "' + "x" * 100000 + '"}', id="switchover-long"),
     pytest.param("PATCH", "/config", '{"ttl": ["soon"]}', id="config-wrong-type")])
 def test_bad_bodies_get_a_4xx(cluster, method, path, body):
-    before = cluster.primary().rest("/config", login=False)
+    before = cluster.primary().rest("/config")
     status, _ = cluster.primary().rest(path, method, body.encode("latin-1"), {"Content-Type": "application/json"})
     assert 400 <= status < 500, status
-    assert cluster.primary().rest("/config", login=False) == before
+    assert cluster.primary().rest("/config") == before
 
 
 # Hostile and slow clients must not delay the renewal of the lock.

@@ -20,10 +20,12 @@ from differential.outcomes import search as outcome_search, testbed as outcome_t
 from differential.search import search
 from differential.shrinker import shrink
 from differential.testbed import running_testbed
+from harness import searches
 from harness.pooler import BIN
 from harness.tree import ROOT
 from harness.upgrades import programs
 
+SECONDS = searches.scaled(180)  # of each long search
 FUNCTION_FAMILIES = ("function_writes", "function_reach", "redefinition", "implicit_blocks", "snapshots", "slow_readers", "dying",
                      "transactions", "prepared", "extended")
 
@@ -91,27 +93,23 @@ def test_outcomes_after_cuts(program):
     check_outcomes(range(600), 25)
 
 
-@pytest.mark.timeout(2100)
+@pytest.mark.timeout(SECONDS + 400)
+@pytest.mark.parametrize("recovery", ["off", "replay"])
+def test_new_programs(program, recovery):
+    check_seeds(itertools.count(searches.seed()), SECONDS, recovery=recovery)
+
+
+@pytest.mark.timeout(SECONDS + 400)
 @pytest.mark.parametrize("major", [15, 18])
-def test_half_an_hour_with_retry(program, major):
-    check_seeds(itertools.count(major * 1_000_000), 1800, recovery="retry", binaries=binaries_of(major))
+def test_new_programs_with_retry(program, major):
+    check_seeds(itertools.count(searches.seed()), SECONDS, recovery="retry", binaries=binaries_of(major))
 
 
-@pytest.mark.timeout(2100)
+@pytest.mark.timeout(SECONDS + 400)
 @pytest.mark.parametrize("major", [15, 18])
-def test_half_an_hour_of_cuts(program, major):
-    check_outcomes(range(major * 1_000_000, (major + 1) * 1_000_000), 1800, binaries_of(major))
-
-
-@pytest.mark.timeout(1000)
-def test_ten_minutes_with_replay(program):
-    check_seeds(itertools.count(1_000_000), 600, recovery="replay")
-
-
-@pytest.mark.timeout(2200)
-@pytest.mark.parametrize("first_seed", [1_000_000, 2_000_000])
-def test_half_an_hour(program, first_seed):
-    check_seeds(itertools.count(first_seed), 1800)
+def test_new_cuts(program, major):
+    first = searches.seed()
+    check_outcomes(range(first, first + 1_000_000), SECONDS, binaries_of(major))
 
 
 def test_two_direct_runs_are_equal():
@@ -120,6 +118,6 @@ def test_two_direct_runs_are_equal():
 
 
 def test_the_manual_lists_the_allowed_differences():
-    section = re.search(r"^#+ Allowed differences\n(.*?)^#", (ROOT / "docs/pooler-differences.md").read_text(), re.M | re.S)
-    assert section, "docs/pooler-differences.md has no section 'Allowed differences'"
+    section = re.search(r"^#+ Allowed differences\n(.*?)^#", (ROOT / "docs/design/pooler-equivalence.md").read_text(), re.M | re.S)
+    assert section, "docs/design/pooler-equivalence.md has no section 'Allowed differences'"
     assert dict(re.findall(r"^- `([a-z-]+)`: (.*)$", section[1].replace("\n  ", " "), re.M)) == ALLOWED

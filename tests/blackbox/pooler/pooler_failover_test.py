@@ -158,6 +158,36 @@ def another_pooler(cluster, folder, name="second", **settings):
         process.wait(20)
 
 
+def test_two_poolers_share_max_connections(cluster, folder):
+    """The first took all slots, and the second had its logins refused."""
+    def occupy(stack, endpoints):
+        for _ in range(60):
+            client = stack.enter_context(contextlib.closing(psycopg.connect(endpoints.conninfo(), autocommit=True)))
+            client.pgconn.send_query(b"begin")
+            yield client
+
+    def in_transaction(clients):
+        for client in clients:
+            client.pgconn.consume_input()
+        return [client for client in clients if not client.pgconn.is_busy()]
+
+    def commit_begun(clients):
+        for client in in_transaction(clients):
+            clients.remove(client)
+            while client.pgconn.get_result():
+                pass
+            client.execute("commit")
+        return not clients
+
+    settings = dict(default_pool_size=120, max_client_conn=200)
+    with another_pooler(cluster, folder, **settings) as first, another_pooler(cluster, folder, "third", **settings) as second, contextlib.ExitStack() as stack:
+        early = [*occupy(stack, first), *occupy(stack, first)]
+        wait_until("the first has most slots", 30, lambda: len(in_transaction(early)) >= 70)
+        wait_until("its connections are idle", 30, lambda: commit_begun(early))
+        late = list(occupy(stack, second))
+        wait_until("the second has its share", 30, lambda: len(in_transaction(late)) >= 33)
+
+
 def test_two_poolers_take_part_in_a_switchover(cluster, folder):
     with another_pooler(cluster, folder) as endpoints, traffic(cluster, "switchover, first of two poolers", writers=16) as first:
         other = Traffic(endpoints, writers=16)

@@ -272,16 +272,106 @@ def test_names_of_columns_pin_no_client(postgres, relay, pooler):
         assert caller.value("select pg_backend_pid()") == other.value("select pg_backend_pid()")
 
 
-def test_a_new_policy_on_a_table_of_the_statement_closes_the_connection(postgres, relay, pooler):
-    number = create_objects(postgres, TABLE)
+# Objects that reach leave_@(), and a statement that uses them without naming a function.
+UNNAMED = {
+    "trigger": (TABLE + TRIGGER, "update t_@ set n = 1"),
+    "view": ("create view v_@ as select leave_@() n", "table v_@"),
+    "policy": (TABLE + POLICY, "table t_@"),
+    "default": ("create table t_@ (n int default leave_@())", "insert into t_@ default values"),
+    "domain": (DOMAIN, "select 1::d_@"),
+    "cast": (CAST, "select 1::c_@"),
+    "operator": (BINARY + "create operator ### (leftarg = int, rightarg = int, function = binary_@)", "select 1 ### 2"),
+    "built-in name": (TABLE + function("sign(t_@)", "perform leave_@()"), "select sign(t) from t_@ t"),
+    "attribute": (TABLE + function("field_@(t_@)", "perform leave_@()"), "select t.field_@ from t_@ t"),
+}
+
+
+@pytest.fixture
+def database(postgres):
+    """One in which nothing leaves state."""
+    name = f"empty_{next(NUMBERS)}"
+    postgres.sql(f"create database {name}")
+    postgres.sql(COMMON, name)
+    return name
+
+
+@pytest.mark.parametrize("path", UNNAMED)
+def test_state_of_an_unnamed_call_stays_with_its_client(postgres, relay, pooler, database, path):
+    """First directly after the DDL, and then with a catalog that is known."""
+    objects, sql = (each.replace("@", "0") for each in UNNAMED[path])
+    with Wire(pooler.port, "postgres", database) as owner, Wire(pooler.port, "joe", database) as other:
+        for state in ("custom", "lock", "setting"):
+            with Wire(pooler.port, "joe", database) as caller:
+                wait_unchecked(relay, caller, "select 1")
+                owner.sql(definitions(objects if state == "custom" else "", state, 0))
+                if state != "custom":
+                    wait_unchecked(relay, caller, "select 1")
+                caller.sql(sql)
+                if state == "lock":  # it keeps the only connection, so the pool opens another
+                    assert has(caller, state) and not has(other, state)
+                else:
+                    assert not has(other, state) and has(caller, state)
+
+
+def test_names_of_parameters_are_found_in_views_and_trigger_arguments(postgres, pooler, database):
+    postgres.sql(function("fire()", "perform set_config(tg_argv[1], 'a', false)", "trigger") + """create table t (n int);
+        create trigger t before insert on t for each row execute function fire('x', 'app.by_trigger');
+        create view v as select set_config('app.by_view', 'a', false)""", database)
+    with Wire(pooler.port, "joe", database) as caller, Wire(pooler.port, "joe", database) as other:
+        for sql, name in (("table v", "app.by_view"), ("insert into t values (1)", "app.by_trigger")):
+            caller.sql(sql)
+            assert [each.value(f"select coalesce(current_setting('{name}', true), '')") for each in (other, caller)] == ["", "a"]
+
+
+def test_defining_a_function_pins_no_client(pooler, database):
+    with Wire(pooler.port, "postgres", database) as owner, Wire(pooler.port, "postgres", database) as other:
+        owner.sql(function("seed()", "perform setseed(0)"))
+        assert owner.value("select pg_backend_pid()") == other.value("select pg_backend_pid()")
+
+
+def test_a_harmless_trigger_needs_no_check(postgres, relay, pooler):
+    number = create_objects(postgres, TABLE + function("fire_@()", "null", "trigger")
+                            + "create trigger t before update on t_@ for each row execute function fire_@()")
     with Wire(pooler.port, "joe") as caller:
-        wait_unchecked(relay, caller, f"select harmless() from t_{number}")
-        backend = caller.value(f"select pg_backend_pid() from t_{number} where harmless() = 1")
-        caller.sql("begin")
-        caller.sql(f"select harmless() as t_{number}")  # names the table without locking it
-        postgres.sql(POLICY.replace("@", str(number)))
-        caller.sql("commit")
-        wait_until("the backend exits", 30, lambda: not postgres.sql(f"select 1 from pg_stat_activity where pid = {backend}"))
+        wait_unchecked(relay, caller, f"update t_{number} set n = 1")
+
+
+@pytest.mark.parametrize("form", ["select {}", "do $$begin perform {}; end$$", "select enter_@()", "table v_@"])
+@pytest.mark.parametrize("call", ["pg_create_physical_replication_slot('slot_@', false, true)", "pg_replication_origin_session_setup('origin_@')"])
+def test_a_resource_pins_its_client_and_ends_with_it(postgres, pooler, form, call):
+    number = create_objects(postgres, f"select pg_replication_origin_create('origin_@'); create view v_@ as select {call}::text c;" + entry(f"perform {call}"))
+    with Wire(pooler.port) as caller, Wire(pooler.port) as other:
+        caller.sql(form.format(call).replace("@", str(number)))
+        backend = caller.value("select pg_backend_pid()")
+        assert other.value("select pg_backend_pid()") != backend
+    wait_until("the backend exits", 30, lambda: not postgres.sql(f"select 1 from pg_stat_activity where pid = {backend}"))
+
+
+def test_the_number_of_parameters_is_limited(pooler):
+    with Wire(pooler.port, "joe") as caller, Wire(pooler.port, "joe") as other:
+        caller.sql(";".join(f"set app.p{number} = {number}" for number in range(2000)))
+        with pytest.raises(Failed, match="54000"):
+            caller.sql("set app.one_more = 1")
+        caller.sql("set app.p0 = changed; select harmless()")
+        assert other.value("select coalesce(current_setting('app.p1999', true), '')") == ""
+        assert caller.value("select current_setting('app.p0') || current_setting('app.p1999')") == "changed1999"
+
+
+def test_one_new_table_causes_one_read_of_the_catalog(relay, database):
+    with running_pooler(relay, workers=1, default_pool_size=5) as pooler, contextlib.ExitStack() as stack:
+        owner, *clients = (stack.enter_context(Wire(pooler.port, "postgres", database)) for _ in range(5))
+        wait_unchecked(relay, owner, "select harmless()")
+        for client in clients:
+            client.sql("begin; select harmless()")
+        recording = relay.arm(number=0)
+        owner.sql("create table one_more (n int)")
+        for client in clients:
+            client.send(query("commit"))
+        for client in clients:
+            client.rows()
+        wait_until("the catalog is read", 30, lambda: any(b"WITH v AS" in message.sql for message in recording.passed))
+        relay.disarm()
+        assert sum(b"WITH v AS" in message.sql for message in recording.passed) == 1
 
 
 # A definition of enter_@() that leaves no state, and the DDL after which it does.
@@ -367,39 +457,6 @@ def test_direct_ddl_is_noticed(postgres, relay, pooler, change):
         wait_until("calls are checked again", 30, lambda: measure(relay, caller, {call: query(call)}).checks)
         wait_unchecked(relay, other, "select harmless()")
         assert_state_stays(caller, [other], call)
-
-
-def test_a_connection_that_ran_a_redefined_function_unchecked_is_closed(postgres, relay, pooler):
-    with Wire(pooler.port, "joe") as caller, Wire(pooler.port, "joe") as other:
-        def call_after_ddl():
-            """Returns nothing if the pooler has noticed the DDL before the call."""
-            call, ddl = prepare_change(postgres, state="lock")
-            caller.sql("select pg_advisory_unlock_all()")
-            wait_unchecked(relay, caller, call)
-            postgres.sql(ddl)
-            return not measure(relay, caller, {call: query(call)}).checks
-
-        wait_until("an unchecked call of the new definition", 60, call_after_ddl)
-        wait_until("the lock is released, without any further request", 30, lambda: not postgres.sql("select 1 from pg_locks where locktype = 'advisory'"))
-        assert not has(other, "lock") and caller.value("select 1") == "1"
-
-
-def test_direct_ddl_does_not_interrupt_a_transaction(postgres, relay):
-    call, ddl = prepare_change(postgres)
-    with running_pooler(relay, default_pool_size=2) as pooler, Wire(pooler.port, "joe") as caller, Wire(pooler.port, "joe") as other:
-        wait_unchecked(relay, caller, call)
-        caller.sql("begin")
-        caller.sql(call)
-        postgres.sql(ddl)
-        caller.sql("select from pg_proc, pg_am limit 1; " + call)  # a new lock makes the backend process invalidations
-        assert has(caller, "setting")
-        wait_until("calls are checked again", 30, lambda: measure(relay, other, {call + " where false": query(call + " where false")}).checks)
-        wait_unchecked(relay, other, "select harmless()")
-        caller.sql("commit")
-        with Wire(pooler.port, "joe") as third:
-            for client in (other, third):  # one on each server connection
-                client.sql("begin")
-                assert not has(client, "setting")
 
 
 def test_unrelated_ddl_closes_no_connection(postgres, relay, pooler):

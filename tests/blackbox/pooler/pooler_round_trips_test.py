@@ -5,7 +5,7 @@ import psycopg
 import pytest
 
 from harness.lossy_cluster import lossy_cluster
-from harness.server_traffic import PROTOCOLS, SESSION_CHECK, measure, requests_for, steady_traffic
+from harness.server_traffic import PROTOCOLS, measure, requests_for, steady_traffic
 from harness.waiting import wait_until
 from harness.wire import SYNC, bind, execute, parse
 
@@ -104,32 +104,26 @@ def set_from_json(name, value):
     return [parse("", "select set_config(el->>0, el->>1, true) from json_array_elements($1) el"), bind("", f'[["{name}", "{value}"]]'), execute()]
 
 
-def test_a_computed_name_discards_only_plans_that_can_have_constants(lossy):
+def test_a_local_setting_with_a_computed_name_leaves_no_plan_to_the_next_client(lossy):
     with lossy.pooler(DATABASES, workers=1, default_pool_size=1) as pooler, pooler.wire() as first, pooler.wire() as second:
-        def alternate(statements, settings):
-            """Each client's last result and the number of DISCARD PLANS; None if a session check ran."""
+        for statement in ("table since_midnight", "select midnight()"):
+            results = [client.rows(*set_from_json(r"time\u007aone", zone), parse("", statement), bind(""), execute(), SYNC)[-1][0]
+                       for client, zone in [(first, "UTC"), (second, "Asia/Tokyo")] * 5]
+            assert results == ["0", "-32400"] * 5
+
+
+def test_a_reset_adds_no_round_trip(lossy):
+    with lossy.pooler(DATABASES, workers=1, default_pool_size=1) as pooler, pooler.wire() as first, pooler.wire() as second:
+        def sends():
             recording = lossy.relay.arm(number=0)
-            results = []
-            for client, setting in [*zip((first, second), settings)] * 3:
-                for sql in ("begin", *statements[:-1]):
-                    client.sql(sql)
-                # In one pipeline, so that the server has not reported the change yet.
-                results.append(client.rows(*set_from_json(*setting), parse("", statements[-1]), bind(""), execute(), SYNC)[-1][0])
-                client.sql("commit")
+            for client in (first, second) * TIMES:
+                client.sql("select 1")
             lossy.relay.disarm()
-            texts = [message.sql.decode() for message in recording.passed if not message.catalog]
-            return None if any(map(SESSION_CHECK.search, texts)) else (results[-2:], texts.count("DISCARD PLANS"))
+            messages = [message for message in recording.passed if not message.catalog]
+            assert sum(message.sql == b"RESET ALL" and message.kind == "B" for message in messages) == 2 * TIMES
+            return sum(message.kind == "Z" for message in messages)
 
-        def unchecked(statements, settings):
-            """The second of two such runs in a row, since the first can find earlier plans."""
-            return wait_until("the calls are not checked", 60, lambda: alternate(statements, settings) and alternate(statements, settings), every=0.02)
-
-        # A trigger can have constants as well, so a name that is spelled out counts for every function.
-        assert unchecked(["select read_row(1)"], [("TimeZone", "UTC")] * 2)[1] == 6
-        hidden = [(r"time\u007aone", zone) for zone in ("UTC", "Asia/Tokyo")]
-        for statements in (["select read_row(1)", "table since_midnight"], ["select midnight()"]):
-            assert unchecked(statements, hidden) == (["0", "-32400"], 6)
-        assert unchecked(["select tenant()"], [("app.tenant", "a"), ("app.tenant", "b")]) == (["a", "b"], 0)
+        wait_until("each statement has one ReadyForQuery", 60, lambda: sends() == 2 * TIMES, every=0.02)
 
 
 def test_a_writing_block_needs_no_additional_round_trip(expect):

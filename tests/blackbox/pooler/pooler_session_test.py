@@ -215,7 +215,7 @@ def test_what_a_function_does_is_seen_where_the_server_is_asked(pooler, postgres
     try:
         with two(pooler(session_tracking="text")) as (a, b):
             a.execute("select hidden()")
-            assert shown(b, "work_mem") == "5MB"  # the limit that the manual names
+            assert [shown(b, "work_mem"), shown(a, "work_mem")] == ["4MB", "4MB"]  # the reset has removed it
         for tracking in ("catalog", "functions", "server"):
             with two(pooler(session_tracking=tracking)) as (a, b):
                 a.execute("select hidden()")
@@ -387,7 +387,7 @@ def test_the_last_value_of_a_sequence_is_never_somebody_elses(pooler, postgres):
 @pytest.mark.parametrize("order", ["set pool_mode = session", "reload"])
 def test_a_new_pool_mode_counts_at_once(pooler, order):
     # After a RELOAD to session mode clients went on sharing a server as long as one of them stayed.
-    made = pooler(default_pool_size=2, admin_users="admin")
+    made = pooler(default_pool_size=2, admin_users="admin", session_reset=0)
     with two(made) as (a, b):
         assert value(a, "select pg_backend_pid()") == value(b, "select pg_backend_pid()")
         made.write(pool_mode="session")

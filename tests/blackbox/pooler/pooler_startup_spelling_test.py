@@ -22,64 +22,53 @@ def first_values(client, codec="utf-8"):
     return [values_of(body)[0].decode(codec) for kind, body in client.finish() if kind == "D"]
 
 
-@pytest.mark.parametrize("encoding, codec, value", [
-    ("SJIS", "shift_jis", "表"), ("SJIS", "shift_jis", "ｱ表"), ("BIG5", "big5", "功"), ("GBK", "gbk", "乗"), ("GB18030", "gb18030", "À乗")])
-@pytest.mark.parametrize("sql", ["reset all; select E'{0}'", "select E'{0}'; reset all; select E'{0}'"])
-def test_reset_beside_a_character_that_ends_in_a_backslash(same, encoding, codec, value, sql):
-    def scenario(at):
-        client = at.connect(client_encoding=encoding)
-        client.send(encoded_query(sql.format(value), codec))
-        return first_values(client, codec)
-    same(scenario, [value] * sql.count("select"))
+@pytest.fixture
+def pooled(postgres, program):
+    with scenarios.site(postgres, pooled=True) as at:
+        yield at
 
 
-def test_reset_is_located_in_an_encoding_that_the_previous_query_has_set(same):
+@pytest.mark.parametrize("encoding, sql", [
+    ("SJIS", "select E'表'; reset all".encode("shift_jis")), ("BIG5", "reset all; select E'功'".encode("big5")),
+    ("GB18030", "select E'À乗'; reset all".encode("gb18030")),
+    ("SHIFT_JIS_2004", b"select E'\x81\x5f'; reset all; --'"), ("SHIFT_JIS_2004", b"select E'\x95\\' || E'\x81\x5f\\' || $$'; reset all; $$")])
+def test_a_reset_beside_a_character_that_can_be_misread_is_refused(pooled, encoding, sql):
+    client = pooled.connect(client_encoding=encoding)
+    assert outcome(client, message(b"Q", sql + b"\0")) == "error 0A000"
+    assert outcome(client, "reset all; show client_encoding") == encoding
+
+
+@needs_escape_strings
+@pytest.mark.parametrize("initial, change, sql", [
+    ("on", "set standard_conforming_strings = off", r"select 'a\'; reset all; --'"),
+    ("off", "select set_config('standard_conforming_strings', 'on', false)", r"select 'a\' || $$'; reset all; $$")])
+def test_nothing_is_inserted_into_a_string_before_a_change_has_been_reported(pooled, initial, change, sql):
+    client = pooled.connect(work_mem="7MB", standard_conforming_strings=initial)
+    client.send(parse("", change), bind(""), execute(), FLUSH)
+    client.until("C")
+    assert outcome(client, sql) == "error 0A000"
+
+
+def test_nothing_is_inserted_into_a_dollar_quoted_string(same):
     def scenario(at):
-        client = at.connect(work_mem="7MB")
-        client.send(query("set client_encoding = SJIS"), encoded_query("select E'表'; reset work_mem; show work_mem", "shift_jis"))
-        client.finish()
+        client = at.connect(client_encoding="SJIS")
+        client.send(encoded_query("select $ソ$ $タ$; reset all; $ソ$, E'表'", "shift_jis"))
         return first_values(client, "shift_jis")
-    same(scenario, ["表", "7MB"])
+    same(scenario, [" $タ$; reset all; "])
 
 
-@needs_escape_strings
-@pytest.mark.parametrize("initial, change, sql, expected", [
-    ("on", "set standard_conforming_strings = off", r"select 'a\'; reset all; --'", "a'; reset all; --"),
-    ("off", "table standard_strings", r"select 'a\' || $$'; reset all; $$", "a\\'; reset all; ")])
-def test_nothing_is_inserted_into_a_string_before_a_change_has_been_reported(same, initial, change, sql, expected):
-    def scenario(at):
-        at.administer("create view standard_strings as select set_config('standard_conforming_strings', 'on', false);"
-                      "grant select on standard_strings to public")
-        client = at.connect(work_mem="7MB", standard_conforming_strings=initial)
-        client.send(parse("", change), bind(""), execute(), FLUSH)
-        client.until("C")
-        return outcome(client, sql)
-    same(scenario, expected)
-
-
-@pytest.mark.parametrize("encoding, sql", [("SJIS", "select $ソ$ $タ$; reset all; $ソ$, E'表'".encode("shift_jis")),
-                                           ("SHIFT_JIS_2004", b"select E'\x95\\' || E'\x81\x5f\\' || $$'; reset all; $$")])
-def test_nothing_is_inserted_into_a_dollar_quoted_string(same, encoding, sql):
-    def scenario(at):
-        client = at.connect(client_encoding=encoding)
-        client.send(message(b"Q", sql + b"\0"))
-        return [value.split(";")[1:] for value in first_values(client, "latin1")]
-    same(scenario, [[" reset all", " "]])
-
-
-@needs_escape_strings
 def test_warning_position_refers_to_the_clients_text(same):
     def scenario(at):
-        client = at.connect(standard_conforming_strings="off")
-        client.send(query(r"reset all; select 'a\'b'"))
-        return [fields_of(body)["P"] for kind, body in client.finish() if kind == "N"]
-    same(scenario, ["19"])
+        client = at.connect(work_mem="7MB")
+        client.send(query("reset all; select now()::timestamp(7)"))
+        return {fields_of(body).get("P") for kind, body in client.finish() if kind == "N"} - {None}
+    same(scenario, {"26"})
 
 
 def test_error_position_counts_multibyte_characters(same):
     def scenario(at):
         client = at.connect(client_encoding="SJIS")
-        client.send(encoded_query("select E'一二三四五六七八九十百千表'; reset all; select missing", "shift_jis"))
+        client.send(encoded_query("select E'一二三四五六七八九十百千万'; reset all; select missing", "shift_jis"))
         return [fields_of(body)["P"] for kind, body in client.until("Z") if kind == "E"]
     same(scenario, ["44"])
 

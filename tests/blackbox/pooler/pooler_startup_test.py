@@ -157,12 +157,11 @@ def test_startup_search_path_keeps_its_spelling_under_quote_all_identifiers(same
     same(scenario, ("public, extra", "public, extra"))
 
 
-@pytest.mark.parametrize("sql", [r"select name'x\'; RESET ALL /* ' */", r"select name'x\'; do $$begin reset all; end$$"])
-def test_late_restore_of_a_privileged_startup_parameter_under_another_role(same, sql):
+def test_late_restore_of_a_privileged_startup_parameter_under_another_role(same):
     def scenario(at):
         client = at.connect("postgres", deadlock_timeout="9s")
         client.sql("set role reader")
-        reset = outcome(client, sql)
+        reset = outcome(client, r"select name'x\'; do $$begin reset all; end$$")
         return reset, outcome(client, "show deadlock_timeout"), outcome(client, "select current_user")
     same(scenario, ("x\\", "9s", "reader"))
 

@@ -350,7 +350,7 @@ def test_custom_parameter_with_an_indirect_name_stays_with_its_client(same, sql)
 
 def test_transactions_without_function_calls_cause_no_extra_query(postgres, program):
     statements = ["select count(*), now(), lower('A') from orders", "update orders set v = coalesce(v, 0) + 1 where id in (1, 2)"] * 3
-    with site(postgres, pooled=True, default_pool_size=1) as at:
+    with site(postgres, pooled=True, default_pool_size=1, session_reset=0) as at:
         at.administer("alter role shop set log_statement = 'all'")
         clients = [at.connect(), at.connect()]
         for client in clients:

@@ -2,7 +2,6 @@
 import contextlib
 import os
 import signal
-import subprocess
 import time
 
 import pytest
@@ -140,6 +139,22 @@ def test_a_backend_that_may_still_commit_is_not_overtaken(lossy, pooler, client)
     assert error_of(client, WRITE) == "08007" and written(lossy) == 0
 
 
+@pytest.mark.parametrize("direction", [TO_POOLER, TO_SERVER], ids=["committed", "repeated"])
+def test_a_commit_in_doubt_goes_before_the_queue(lossy, pooler, client, direction):
+    """It waited behind all other clients, and received 08007 after failover_hold_timeout."""
+    console(pooler, "set default_pool_size = 1")
+    console(pooler, "set failover_hold_timeout = 2")
+    with contextlib.ExitStack() as stack:
+        others = [stack.enter_context(pooler.wire()) for _ in range(10)]  # it yields the server between its inquiries
+        client.sql(f"begin; {WRITE}")
+        for waiting, other in enumerate(others):
+            other.send(query(f"select count(*), pg_sleep({0.15 if waiting else 3}) from writes"))
+            wait_until("it is queued", 20, lambda: sum(int(row["cl_waiting"]) for row in console(pooler, "show pools")) > waiting)
+        lossy.relay.arm(direction, when=is_commit)
+        client.sql("commit")
+        assert others[-1].rows()[0][0] == "1" and written(lossy) == 1
+
+
 def test_success_waits_for_the_standbys(lossy, client):
     """A backend that is terminated while it waits has committed only locally."""
     primary = lossy.cluster.primary()
@@ -158,6 +173,28 @@ def test_success_waits_for_the_standbys(lossy, client):
     finally:
         for pid in receivers:
             os.kill(pid, signal.SIGCONT)
+    client.socket.settimeout(30)
+    assert client.finish()[0] == ("C", b"INSERT 0 1\0") and written(lossy) == 1
+
+
+@pytest.mark.parametrize("lost", [False, True], ids=["connected", "connection lost"])
+def test_the_success_of_a_canceled_commit_waits_for_the_standbys(lossy, client, lost):
+    """PostgreSQL reports success for a commit whose wait is canceled, although only the primary has it."""
+    primary = lossy.cluster.primary()
+    client.sql("set client_min_messages = error")
+    with contextlib.ExitStack() as stack:
+        for pid in [int(replica.sql("select pid from pg_stat_wal_receiver")[0]) for replica in lossy.cluster.replicas()]:
+            stack.enter_context(paused(pid))
+        client.send(query(WRITE))
+        backend_that(primary, "SyncRep")
+        client.cancel()
+        confirming = "select count(*) from pg_stat_activity where wait_event = 'SyncRep' and query like '%lo_unlink%'"
+        wait_until("the pooler's own commit waits", 30, lambda: int(primary.sql(confirming)[0]))
+        if lost:
+            lossy.relay.disconnect()
+        client.socket.settimeout(0.3)
+        with pytest.raises(TimeoutError):
+            client.next()
     client.socket.settimeout(30)
     assert client.finish()[0] == ("C", b"INSERT 0 1\0") and written(lossy) == 1
 
@@ -226,9 +263,8 @@ def test_a_forced_switchover_waits_for_a_slow_pooler(lossy, pooler, client):
     cluster, old = lossy.cluster, lossy.cluster.primary()
     client.sql(f"begin; {WRITE}")
     with cluster.popen("cluster", "switchover", "--name", cluster.name, "--yes", "--terminate-clients") as switchover:
-        endpoint = "--endpoints=" + cluster.etcd_endpoints()[0]
-        registration = ["etcdctl", endpoint, "get", "--prefix", f"/service/{cluster.name}/pgdba/pooler/"]
-        wait_until("the pooler reports the open transaction", 60, lambda: b"holding" in subprocess.check_output(registration))
+        registration = ("get", "--prefix", f"/service/{cluster.name}/pgdba/pooler/")
+        wait_until("the pooler reports the open transaction", 60, lambda: "holding" in cluster.etcdctl(*registration))
         with paused(pooler.pid):
             time.sleep(2.2)  # beyond the drain timeout
         error = switchover.communicate(timeout=60)[1]

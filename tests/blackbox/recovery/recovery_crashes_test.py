@@ -2,7 +2,6 @@
 import collections
 import contextlib
 import itertools
-import os
 import random
 import subprocess
 import time
@@ -10,6 +9,7 @@ import time
 import psycopg
 import pytest
 
+from harness import searches
 from harness.crash_clients import DEADLINE, DRIVERS, SCHEMA, Campaign, Pgbench, connect_driver, timestamp
 from harness.pooler import BIN
 from harness.promises import promise
@@ -17,7 +17,7 @@ from harness.waiting import wait_until
 
 pytestmark = pytest.mark.short_lease
 
-CRASHES = int(os.environ.get("PGDBA_RECOVERY_CRASHES", 100))
+CRASHES = searches.scaled(30)
 PROCESSED = "transactions actually processed"
 
 
@@ -62,14 +62,15 @@ def wait_progress(clients):
     wait_until("every client continues or fails", 2 * DEADLINE, lambda: all(client.failure or client.successes >= targets[client] for client in clients))
 
 
-def crash_repeatedly(cluster, campaign, clients, benches, crashes):
+def crash_repeatedly(cluster, campaign, clients, benches, crashes, seed):
+    delays = random.Random(seed)
     primary = cluster.primary()
     wait_progress(clients)
     for number, fault in zip(range(1, crashes + 1), itertools.cycle([postmaster_killed, node_killed, server_silent])):
         if any(client.failure for client in clients) or not all(bench.running() for bench in benches):
             return
         campaign.busy.set()
-        time.sleep(random.uniform(0.2, 0.4))
+        time.sleep(delays.uniform(0.2, 0.4))
         campaign.fault = f"crash {number} at {timestamp()}: {fault.__name__}, {primary.name}"
         print(campaign.fault, flush=True)
         with fault(cluster, primary):
@@ -122,7 +123,7 @@ def check_balances(cluster, benches):
     promise(int(history) == reported, f"pgbench reports {reported} transactions, but its history has {history} rows")
 
 
-def run_campaign(cluster, directory, drivers, crashes):
+def run_campaign(cluster, directory, drivers, crashes, seed):
     create_schema(cluster)
     campaign = Campaign()
     with contextlib.ExitStack() as cleanup:
@@ -133,7 +134,7 @@ def run_campaign(cluster, directory, drivers, crashes):
         for client in clients:
             client.thread.start()
         try:
-            crash_repeatedly(cluster, campaign, clients, benches, crashes)
+            crash_repeatedly(cluster, campaign, clients, benches, crashes, seed)
         finally:
             campaign.stopping.set()
             failures = [f"pgbench, {bench.name} [{campaign.fault}]:\n{bench.tail(30)}" for bench in benches if not bench.finish()]
@@ -153,9 +154,9 @@ def run_campaign(cluster, directory, drivers, crashes):
 
 def test_three_crashes(fresh, tmp_path):
     """Go is installed only for the long suites."""
-    run_campaign(fresh, tmp_path, [driver for driver in DRIVERS if driver != "pgx"], 3)
+    run_campaign(fresh, tmp_path, [driver for driver in DRIVERS if driver != "pgx"], 3, seed=1)
 
 
 @pytest.mark.timeout(300 + 30 * CRASHES)
 def test_many_crashes(fresh, tmp_path):
-    run_campaign(fresh, tmp_path, DRIVERS, CRASHES)
+    run_campaign(fresh, tmp_path, DRIVERS, CRASHES, searches.seed())

@@ -367,6 +367,28 @@ def test_a_foreign_table_below_a_child_table_is_no_evidence(lossy, direct, reque
     assert answer_of(start(client, sql, "simple")) == "08007" and cut.fired
 
 
+def test_an_effect_outside_the_transaction_is_not_repeated(lossy, direct, request):
+    direct.execute("""create schema outside; set search_path = outside; create extension dblink;
+        create function send() returns text language plpgsql as $$begin
+            if false then perform outside.dblink_exec('select'); end if; return 'sent'; end$$;
+        create function computed() returns text language plpgsql as $$begin execute 'select outside.se' || 'nd()'; return 'sent'; end$$;
+        create function fire() returns trigger language plpgsql as 'begin perform outside.send(); return new; end';
+        create table sending (n int); create trigger t before insert on sending for each row execute function fire();
+        create view sent as select send(); create table local (n int);
+        grant usage on schema outside to public; grant all on all tables in schema outside to public; reset search_path""")
+    request.addfinalizer(lambda: direct.execute("drop schema outside cascade"))
+    expected = {**dict.fromkeys(("select send()", "select computed()", "table sent", "insert into sending values (1)"), "08007"),
+                "insert into local values (1)": "success"}
+    answers = {}
+    for sql in expected:
+        client = request.getfixturevalue("connect")("outside", search_path="outside")
+        client.sql("begin")
+        cut = lossy.relay.arm(when=lambda message, sql=sql: message.sql == sql.encode())
+        answers[sql] = answer_of(start(client, sql, "simple"))
+        cut.wait()
+    assert answers == expected
+
+
 def test_the_cache_of_definitions_decides_no_outcome(lossy, direct, connect):
     """The pooler may have noticed the new definition. It then knows the transaction ID and reports the success, so the test tries again."""
     def call_after_ddl():

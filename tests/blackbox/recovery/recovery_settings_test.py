@@ -17,12 +17,6 @@ def modes(cluster):
     return {row[0]: row[1] for row in execute(cluster, "pgbouncer", "SHOW RECOVERY")}
 
 
-def advice(cluster):
-    report = cluster.run("doctor", cluster.name, "--json", "--timeout", 20, code=None).json()
-    assert report["unknown"] == []
-    return next((finding for finding in report["findings"] if finding["check"] == "external writes"), None)
-
-
 def test_only_a_new_cluster_retries(cluster):
     execute(cluster, "postgres_ro", "select 1")
     assert modes(cluster).items() >= {"*": "retry", "*_ro": "retry", "postgres_ro": "retry"}.items()
@@ -35,31 +29,6 @@ def test_only_a_new_cluster_retries(cluster):
         cluster.up()
         assert set(modes(cluster).values()) == {expected}
     cluster.wait_healthy()
-
-
-def test_doctor_names_the_databases_that_can_write_elsewhere(cluster):
-    assert advice(cluster) is None
-    for database, extension in (("linked", "dblink"), ("remote", "postgres_fdw"), ("files", "file_fdw")):
-        cluster.primary().sql(f"create database {database}", 60)
-        execute(cluster, database, f"create extension {extension}")
-    path = pathlib.Path(cluster.data_dir, "pooler", "local.ini")
-    found = advice(cluster)
-    assert found["text"].endswith(": linked (dblink), remote (postgres_fdw)") and found["urgency"] == "advice"
-    assert f"transaction_recovery = off at the top of {path}" in found["command"]
-
-    def configure(text):
-        path.write_text(text)
-        execute(cluster, "pgbouncer", "RELOAD")
-    original = path.read_text()
-    try:
-        configure(original + "linked = role=primary transaction_recovery=off\nlinked_ro = dbname=linked role=replica transaction_recovery=off\n")
-        assert advice(cluster)["text"].endswith(": remote (postgres_fdw)")
-        configure("transaction_recovery = off\n" + original)
-        assert advice(cluster) is None
-        configure("transaction_recovery = off\n" + original + "alias = dbname=linked role=primary transaction_recovery=replay\n")
-        assert advice(cluster)["text"].endswith(": linked (dblink)")
-    finally:
-        configure(original)
 
 
 def test_a_connection_attempt_to_a_silent_replica_ends_when_its_key_expires(cluster):

@@ -1,4 +1,4 @@
-"""etcd is restored from a snapshot that predates a promotion, while no agent is running (D5, D6)."""
+"""etcd is restored from a snapshot that predates a promotion, while no agent is running (D5 to D7)."""
 import contextlib
 import json
 import os
@@ -108,8 +108,9 @@ def test_the_former_leader_does_not_resume_beside_newer_data(clusters, mode):
     def published_timelines():
         return {member["name"]: member.get("timeline") for member in json.loads(http(clusters.url("a2", "cluster"))[1])["members"]}
     wait_until("etcd shows the timeline of a2", 30, lambda: published_timelines()["a2"] == 2)
-    start_and_expect_mismatch(clusters, "a1")
-    choose_between_histories(clusters, "a2", "a1")
+    clusters.site.agents["a1"].start()
+    assert clusters.first_with_role("primary", "a1", "a2") == "a2"
+    clusters.replicates("a2", "a1")
     assert clusters.content("a1") == ["1", "2", "3"]
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from harness.agents import BIN
 from harness.cluster import PROGRAM
+from harness.commands import pgdba
 from harness.servers import http
 from harness.waiting import stays, wait_until
 
@@ -25,6 +26,7 @@ def create_with_archive(clusters):
         wait_until("the segment is archived", 60, lambda: os.path.exists(f"{archive}/{segment}"))
         return pathlib.Path(archive, segment)
 
+    wait_until("the replication role exists", 60, lambda: clusters.site.sql("a1", "select to_regrole('replicator') is not null")[0] == "t")
     clusters.site.make("b1")
     clusters.site.run(f"{BIN}/pg_basebackup", "-h", "127.0.0.1", "-p", clusters.site.ports["a1"], "-U", "postgres", "-D", clusters.site.data("b1"),
                       "--checkpoint=fast", "--wal-method=none", "--no-sync")
@@ -32,6 +34,31 @@ def create_with_archive(clusters):
     write_and_archive()
     wait_until("the row arrives", 60, lambda: clusters.content("b2") == ["1"])
     return write_and_archive
+
+
+def test_clusters_that_share_only_an_archive_swap_roles(clusters):
+    """The segment with the shutdown checkpoint was not archived, so the promoted cluster forked before the end of the demoted one."""
+    create_with_archive(clusters)
+    archive = os.path.join(clusters.site.directory, "archive")
+    slow = f"sleep 1 && test ! -e {archive}/%f && cp %p {archive}/.%f && mv {archive}/.%f {archive}/%f"
+    for name in ("a1", "b1"):
+        clusters.configure(name, postgresql={"parameters": {"archive_mode": "on", "archive_command": slow}})
+    wait_until("a restart is pending", 30, lambda: clusters.site.status("b1").get("pending_restart"))
+    clusters.send("b1", "POST", "restart", {})
+
+    for old, new, followers in (("a1", "b1", ["a1"]), ("b1", "a1", ["b1", "b2"])):
+        clusters.write(old)
+        demoted = pgdba(clusters.site, "cluster", "config", "set", "--yes", f"standby_cluster.restore_command=cp {archive}/%f %p", url=clusters.url(old, ""),
+                        seconds=200)
+        assert "may not be archived" not in demoted.err
+        clusters.configure(new, standby_cluster=None)
+        clusters.wait_role("primary", new)
+        assert "commits may be missing" not in str(clusters.site.status(new))
+        clusters.write(new)
+        clusters.site.sql(new, "select pg_switch_wal()")
+        for name in followers:
+            wait_until(f"{name} has all rows", 60, lambda: clusters.content(name) == [str(n + 1) for n in range(clusters.rows)])
+    assert clusters.copies("a1") == clusters.copies("b1") == {"clones": 0, "rewinds": 0}
 
 
 def test_a_new_standby_leader_reads_the_archive(clusters):

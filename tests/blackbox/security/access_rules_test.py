@@ -11,6 +11,7 @@ import pytest
 
 from harness.client import Unreachable, ask
 from harness.journal import CheckedThread
+from harness.pooler import Pooler, open_folder
 from harness.waiting import wait_until
 
 ALLOWED, OTHER = "127.0.0.5", "127.0.0.6"
@@ -72,6 +73,21 @@ def test_reject_rules_affect_only_their_clients(cluster, ports):
     assert login(cluster.pooler_port, ALLOWED) == "ok"
     assert login(ports[1], ALLOWED, password="wrong") == "ok"
     assert "authentication failed" in login(ports[1], "127.0.0.1", password="wrong")
+
+
+@pytest.mark.parametrize("rule, error", [("host all guest all reject", "pg_hba.conf rejects"), ("host all app all trust", "no pg_hba.conf entry")])
+def test_a_pooler_passes_on_the_refusal_of_postgresql(cluster, ports, rule, error):
+    """A pooler that does not know the rules took the refusal for a failover, and reported "server down" after 60 s."""
+    configure(cluster, "postgresql.pg_hba", [rule])
+    with open_folder() as directory:
+        pooler = Pooler(directory, {"writes": "dbname=postgres role=primary", "reads": "dbname=postgres role=replica"}, '"guest" "secret"\n',
+                        cluster_scope=cluster.name, **cluster.etcd_pooler_settings())
+        try:
+            pooler.start()
+            for database in pooler.databases:
+                assert error in login(pooler.port, "127.0.0.1", user="guest", database=database)
+        finally:
+            pooler.stop_and_check()
 
 
 def test_rules_cannot_lock_out_the_internal_roles(cluster, ports):

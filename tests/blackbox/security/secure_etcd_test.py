@@ -3,7 +3,6 @@ import http.client
 import json
 import os
 import pathlib
-import pwd
 import shutil
 import ssl
 import subprocess
@@ -13,7 +12,6 @@ import pytest
 
 from harness import ports, processes
 from harness.backups import Restored, backup, enable
-from harness.manual import manual
 from harness.prometheus import Prometheus
 from harness.waiting import wait_until
 
@@ -62,22 +60,54 @@ def with_table(make_cluster, *options, **properties):
     return cluster
 
 
+def unprotected(make_cluster, *options, **properties):
+    """A running cluster as release 1.0.0 created it. etcd's data is replaced, because it contains the URLs of the peers."""
+    cluster = with_table(make_cluster, *options, **properties)
+    cluster.down()
+    state = stored(cluster.data_dir)
+    del state["secure_etcd"]
+    for member in state["etcd"]:
+        del member["peer_tls"]
+        shutil.rmtree(f"{cluster.data_dir}/{member['name']}/data")
+    pathlib.Path(cluster.data_dir, "cluster.json").write_text(json.dumps(state))
+    tls = pathlib.Path(cluster.data_dir, "tls")
+    shutil.rmtree(tls)
+    tls.touch()  # no certificate can be created
+    started = cluster.up()
+    tls.unlink()
+    assert "with etcd unprotected" in started.err and "other users of this machine can write to etcd" in started.err
+    assert_serves(cluster)
+    return cluster
+
+
 def assert_serves(cluster):
     assert shell(cluster, 'psql "$PGDBA_POOLER_URL" -XqAtc "update kept set id = id returning id"') == "42\n"
 
 
+def test_new_cluster_is_protected(make_cluster):
+    cluster = with_table(make_cluster, nodes=1)
+    assert_protected(cluster)
+    assert etcd_findings(cluster) == []
+
+
+def test_stopped_cluster_is_converted(make_cluster):
+    cluster = unprotected(make_cluster, nodes=1)
+    cluster.etcdctl("put", "/own", "value")
+    cluster.down()
+    assert "converting etcd to TLS" in cluster.up().err
+    assert_protected(cluster)
+    assert_serves(cluster)
+    assert shell(cluster, "etcdctl get /own --print-value-only") == "value\n"
+
+
 def test_running_cluster_is_converted_and_stays_protected(make_cluster):
-    cluster = make_cluster(nodes=1, name="local-ha")
-    created = cluster.up()
-    others = any(user.pw_uid >= 1000 and user.pw_uid not in (65534, os.stat(cluster.data_dir).st_uid) and not user.pw_shell.endswith(("/nologin", "/false"))
-                 for user in pwd.getpwall())
-    assert created.err.count("--secure-etcd") == len(etcd_findings(cluster)) == int(others)
+    cluster = unprotected(make_cluster, nodes=1, name="local-ha")
+    assert "nothing was changed" in cluster.up().err and len(etcd_findings(cluster)) == 1
     assert "ETCDCTL" not in cluster.run("env").out
-    cluster.primary().sql("create table kept as select 42 as id")
     assert "convert" in cluster.run("up", "--secure-etcd", "--dry-run").out
     cluster.etcdctl("put", "/own", "value")
 
-    cluster.run(*manual("pgdba up --secure-etcd").split()[1:], seconds=200)
+    cluster.run("up", "--secure-etcd", seconds=200)
     assert_protected(cluster)
     assert_serves(cluster)
     assert shell(cluster, "etcdctl get /own --print-value-only") == "value\n"
@@ -117,7 +147,7 @@ def test_option_is_refused_for_containers(make_cluster):
 class TestLong:
     @pytest.mark.parametrize("kill_etcd", [False, True])
     def test_conversion_survives_a_kill_at_each_step(self, make_cluster, kill_etcd):
-        cluster = with_table(make_cluster, nodes=2)
+        cluster = unprotected(make_cluster, nodes=2)
         cluster.etcdctl("put", "/own", "value")
         cluster.down()
         root = pathlib.Path(cluster.data_dir)
@@ -149,7 +179,7 @@ class TestLong:
 
     @pytest.mark.parametrize("recorded", [0, 2])
     def test_conversion_repeats_a_step_that_was_not_recorded(self, make_cluster, recorded):
-        cluster = with_table(make_cluster, nodes=1)
+        cluster = unprotected(make_cluster, nodes=1)
         with cluster.popen("up", "--name", cluster.name, "--secure-etcd") as command:
             wait_until("the peer URL is changed", 100, lambda: stored(cluster.data_dir)["etcd"][recorded].get("peer_tls"), every=0.001)
             command.kill()
@@ -161,7 +191,7 @@ class TestLong:
         assert_serves(cluster)
 
     def test_conversion_is_not_started_with_a_broken_member(self, make_cluster):
-        cluster = with_table(make_cluster, nodes=1)
+        cluster = unprotected(make_cluster, nodes=1)
         cluster.act("stop", "etcd3")
         os.chmod(f"{cluster.data_dir}/etcd3/data", 0)
         postmaster = cluster.primary().postmaster()
@@ -171,8 +201,17 @@ class TestLong:
         assert "secure_etcd" not in stored(cluster.data_dir) and processes.read(postmaster.pid)
         assert_serves(cluster)
 
+        cluster.down()
+        os.chmod(f"{cluster.data_dir}/etcd3/data", 0)
+        started = cluster.up("--timeout", 10, code=None)
+        os.chmod(f"{cluster.data_dir}/etcd3/data", 0o700)
+        assert "with etcd unprotected" in started.err and "secure_etcd" not in stored(cluster.data_dir), started
+        wait_until("a primary", 60, cluster.primaries)
+        cluster.up()
+        assert_serves(cluster)
+
     def test_certificate_is_replaced_before_expiry_and_after_loss(self, make_cluster):
-        cluster = with_table(make_cluster, "--secure-etcd", nodes=1)
+        cluster = with_table(make_cluster, nodes=1)
         tls = pathlib.Path(cluster.data_dir, "tls")
         subprocess.run(["openssl", "x509", "-in", tls / "etcd.crt", "-checkend", str(3600 * 86400)], check=True)
         cluster.down()
@@ -187,7 +226,7 @@ class TestLong:
         assert_serves(cluster)
 
     def test_commands_work_on_a_protected_cluster(self, make_cluster):
-        cluster = with_table(make_cluster, "--monitoring")
+        cluster = unprotected(make_cluster, "--monitoring")
         cluster.up("--secure-etcd")
         prometheus = Prometheus(stored(cluster.data_dir)["monitoring"]["prometheus_port"])
         wait_until("Prometheus scrapes etcd", 60, lambda: all(prometheus.targets().get(("etcd", f"etcd{number}")) for number in (1, 2, 3)))

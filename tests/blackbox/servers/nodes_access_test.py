@@ -32,14 +32,17 @@ def access_findings(server):
 
 
 def test_rules_apply_on_all_servers_including_those_that_join_later(servers):
-    """The rules had no effect, and the superuser could log in to the pooler without TLS."""
+    """The rules had no effect, and remote clients could log in to the pooler without TLS."""
     *cluster, allowed, other = servers(5)
     db1, db2, db3 = cluster
     token = create(db1)
     assert "SSL required" in login(other, db1, "postgres", "disable")
     db1.psql(CREATE_APP)
     db1.psql("create database sales")
-    assert login(other, db1, "postgres") == login(db1, db1, "postgres", "disable") == login(other, db1, sslmode="disable") == "ok"
+    assert 'SSL required for user "app": connect with sslmode=verify-ca' in login(other, db1, sslmode="disable")
+    assert login(other, db1) == login(other, db1, "postgres") == login(db1, db1, "postgres", "disable") == "ok"
+    run_line(db1, "pgdba cluster config set pgdba_access.require_tls=superuser")
+    assert login(other, db1, sslmode="disable") == "ok" and "SSL required" in login(other, db1, "postgres", "disable")
     assert not access_findings(db1)
     assert "generated patroni.yml overrides it" in run_line(db1, "pgdba cluster config set ssl=off", code=3).err
 
@@ -82,7 +85,6 @@ def test_an_update_changes_no_access_until_the_settings_are_set_again(servers):
     db1.psql(CREATE_APP)
     line = f"pgdba cluster config set 'postgresql.pg_hba={json.dumps([f'host all all {allowed.address}/32 scram-sha-256'])}'"
     run_line(db1, line, program=released)
-    assert "db1 would not enforce it" in run_line(db1, line, code=3).err
 
     db1.power_off()
     db1.boot()

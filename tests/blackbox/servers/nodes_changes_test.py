@@ -30,15 +30,17 @@ def test_leave_and_replace(servers):
     assert sorted(listed(db2)) == ["db1", "db2", "db3"] and db2.command("ls", CONFIG_DIR).out, "a refusal changes nothing"
 
     replaced = db1.pgdba("node", "replace", "db3", "--yes", seconds=90)
-    assert "the loss of either server stops writes" in replaced.err
+    assert "the loss of either server stops writes" in replaced.err and "Strict mode is suspended" in replaced.err
+    assert "synchronous_mode_strict" not in db1.pgdba("cluster", "config", "show").out
     assert sorted(listed(db1)) == ["db1", "db2"]
     (db4,) = servers(1)
     join(db4, replaced.out.split()[-1])
     assert votes(db1) == ["voter"] * 3
     write(db4)
+    assert "synchronous_mode_strict: true" in db1.pgdba("cluster", "config", "show").out
 
     # The primary itself leaves: another one leads before it is gone.
-    db1.pgdba("node", "leave", "--yes", "--timeout", 60, seconds=90)
+    assert "Strict mode is suspended" in db1.pgdba("node", "leave", "--yes", "--timeout", 60, seconds=90).err
     db1.command("test", "-e", CONFIG_DIR, code=1)
     write(db2)
     assert sorted(listed(db2)) == ["db2", "db4"]

@@ -1,4 +1,4 @@
-"""Three servers become healthy without an operator after any faults that leave their disks intact. PGDBA_HEALING_SECONDS sets the duration.
+"""Three servers become healthy without an operator after any faults that leave their disks intact.
 
 No acknowledged write may be lost either, although the faults overlap: a leader that committed alone remains the only member that can lead,
 and nothing here overrides that with `cluster recover`.
@@ -11,13 +11,14 @@ import time
 
 import pytest
 
+from harness import searches
 from harness.nodes import three
 from harness.random_faults import RandomFaults, processes_of, without_power
 from harness.releases import DEADLINE, wait_healthy, write_load
 from harness.sites import direct
 from harness.waiting import wait_until
 
-SECONDS = int(os.environ.get("PGDBA_HEALING_SECONDS", 1200))
+SECONDS = searches.scaled(600)
 CHECKSUM = "select count(*), sum(hashint8(id)::bigint) from journal"
 
 pytestmark = [pytest.mark.timeout(SECONDS + 900), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
@@ -47,13 +48,12 @@ def wait_until_healed(members, journal):
     return healthy - began
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
-def test_random_faults_end_healthy(members, capsys, seed):
+def test_random_faults_end_healthy(members, capsys):
     def log(text):
         with capsys.disabled():
             print(time.strftime("%T", time.gmtime()), text, file=sys.stderr, flush=True)
 
-    faults = RandomFaults(members, seed, log)
+    faults = RandomFaults(members, searches.seed(), log)
     with write_load(members) as journal:
         journal.pause = 0.1
         members[0].psql("alter table journal add padding text default repeat('x', 1600)")  # every commit needs a large packet

@@ -8,8 +8,7 @@ import pytest
 
 from harness.cluster import PROGRAM
 from harness.lan import Server, Switch
-from harness.nodes import CONFIG_DIR, create, join, listed, votes
-from harness.releases import build
+from harness.nodes import CONFIG_DIR, create, join, listed
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
 
@@ -107,7 +106,7 @@ def test_etcd_can_be_at_most_one_minor_version_ahead(db3):
     db3.report_etcd_version(f"3.{minor}.99")
     assert "runs etcd" not in db3.join("--dry-run")
     db3.report_etcd_version("unknown")
-    assert "could not check the etcd version" in db3.join("--dry-run")
+    assert "could not check the etcd version" in db3.refusal()
 
 
 @pytest.mark.parametrize("usage", [{"options": "locale 'xx_XX.utf8'"},
@@ -135,14 +134,19 @@ def test_icu_is_compared_if_its_collations_are_used(db1, db3, usage):
     db3.assert_acceptable()
 
 
-def test_a_check_that_cannot_run_is_reported(db1, db3):
+def test_a_check_that_cannot_run_refuses_the_join(db1, db3):
+    """The server joined after a warning."""
     with database(db1):
         db1.psql("alter database shop allow_connections false")
-        assert "could not check collation versions: database shop" in db3.join("--dry-run")
-    db3.command("ip", "route", "add", "unreachable", "10.77.0.2")
-    assert "could not check the route to 10.77.0.2" in db3.join("--dry-run")
-    db3.command("ip", "route", "add", "unreachable", db1.address)
-    assert "could not check versions, locales and routes" in db3.join("--dry-run")
+        assert "could not check collation versions: database shop" in db3.refusal()
+        assert "warning: could not check collation versions" in db3.join("--dry-run", "--allow-collation-mismatch")
+    db3.command("sh", "-ec", "mkdir /run/bin; ln -s /bin/false /run/bin/locale")
+    db3.variables = [f"PATH=/run/bin:{os.environ['PATH']}"]
+    assert "could not check locales" in db3.join("--allow-collation-mismatch", code=3)
+    db3.variables = []
+    for address in ("10.77.0.2", db1.address):
+        db3.command("ip", "route", "add", "unreachable", address)
+        assert f"could not check the route to {address}" in db3.refusal()
 
 
 def test_node_commands_name_the_cluster_in_hints(db1):
@@ -154,10 +158,13 @@ def test_node_commands_name_the_cluster_in_hints(db1):
         db1.pgdba("cluster", "forget", "other")
 
 
-@pytest.mark.timeout(3600)  # the released program may have to be built
-def test_a_cluster_of_769dd78_can_be_joined(servers):
-    old, new = servers(2)
-    old.command("install", "-D", "-m", "755", build("769dd78"), "/run/old/pgdba")
-    token = old.pgdba("node", "create", "--cluster", "prod", program="/run/old/pgdba", seconds=150).out.split()[-1]
-    assert "could not check the etcd version, collation versions" in new.pgdba("node", "join", token, seconds=150).err
-    assert votes(new) == ["voter", "learner"]
+def test_a_witness_is_refused_while_an_etcd_member_is_down(servers):
+    """The join used to time out, and left the witness registered without an etcd member."""
+    *db, witness = servers(4)
+    token = create(db[0])
+    for server in db[1:]:
+        join(server, token)
+    token = db[0].pgdba("node", "token", "--role", "witness").out.split()[-1]
+    db[2].power_off()
+    assert "etcd on db3 does not respond" in witness.pgdba("node", "join", "--role", "witness", token, code=None).err
+    assert witness.name not in listed(db[0])

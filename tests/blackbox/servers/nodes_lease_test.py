@@ -154,6 +154,7 @@ def test_an_unreachable_primary_is_replaced(leased, fault):
 
 
 def test_a_firewall_on_every_server_causes_one_failover_and_a_critical_status(leased):
+    leased[0].pgdba("cluster", "config", "set", "synchronous_mode_strict=false", "--yes")  # a strict leader without a standby is replaced again
     before = term(leased[0])["term"]
     for source, target in itertools.permutations(leased, 2):
         drop(source, target, POSTGRES)

@@ -10,7 +10,7 @@ from harness.lan import Server, Switch
 from harness.manual import manual
 from harness.nodes import CONFIG_DIR, Writer, create, install, join
 from harness.prometheus import Prometheus, rules
-from harness.releases import Servers, _network_of, build, supervised_pid
+from harness.releases import Servers, _network_of, supervised_pid
 from harness.servers import Server as Process
 from harness.waiting import stays, wait_until
 
@@ -179,16 +179,10 @@ def test_the_exporter_runs_in_the_keepers_systemd_unit(booted):
     enable(booted)
 
 
-def test_a_cluster_of_the_released_version(program):
-    """The agents and poolers keep running the released program."""
+def test_a_cluster_that_was_created_without_monitoring_support(program):
     with Servers() as servers:
-        servers.create(build("769dd78"))
-        first = servers.all[0]
-        assert "older version" in enable(first, "--timeout", 1, code=6).err
-        for server in servers.all:
-            server.pgdba("stop", "keeper")
-            server.command("kill", "-9", supervised_pid(server, "supervisor"))
-            server.pgdba("node", "start")
+        servers.unpack(servers.release.original_archives())
+        first = servers.start()
         with prometheus_for(first, enable(first).out, {(job, server.name) for job in JOBS for server in servers.all}) as prometheus:
             assert_no_alerts(prometheus)
         first.pgdba("app", "create", "shop", "--read-only")

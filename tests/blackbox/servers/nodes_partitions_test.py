@@ -17,4 +17,6 @@ def test_no_acknowledged_write_is_lost(servers, kind):
     members = three(servers)[1:]
     if kind.startswith("no replica lease"):
         members[0].pgdba("cluster", "config", "set", "failure_timeout=0", "--yes")
+    if kind == "no replica lease and primary without replication":  # the primary keeps the lock, and has no standby
+        members[0].pgdba("cluster", "config", "set", "synchronous_mode_strict=false", "--yes")
     check_partition(members, kind, LASTS)

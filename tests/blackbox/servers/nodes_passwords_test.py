@@ -15,8 +15,8 @@ import pytest
 from harness.client import ask
 from harness.manual import manual
 from harness.node_etcd import term
-from harness.nodes import CONFIG_DIR, create, join, silent
-from harness.releases import _network_of, build
+from harness.nodes import CONFIG_DIR, join, silent
+from harness.releases import _network_of
 from harness.rotation import INSERT, SETUP, accepts, application, login, new_role
 from harness.waiting import wait_until
 
@@ -138,10 +138,3 @@ def test_a_server_joins_later(cluster):
     rotate(cluster.db1)
     join(cluster.spare, cluster.db2.pgdba("node", "token").out.split()[-1])
     assert rotate(cluster.spare).json()["pending"] == [] and secrets(cluster.spare) == secrets(cluster.db1)
-
-
-def test_an_older_server_prevents_the_rotation(servers):
-    new, old = servers(2)
-    old.pgdba("node", "join", create(new), program=build("769dd78"), seconds=150)
-    for host in (new, old):
-        assert "older pgdba" in rotate(host, code=3).err and not path(host, "secrets/rotation.json").exists()

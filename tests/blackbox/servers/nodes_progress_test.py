@@ -71,6 +71,7 @@ def commit_in_background(server):
 def test_a_wrong_mtu_is_reported(db):
     """Commits hung and then went to one disk only, while `status` said healthy and streaming, with a lag time of 0."""
     primary, *replicas = db
+    primary.pgdba("cluster", "config", "set", "synchronous_mode_strict=false", "--yes")
     with small_mtu(primary, *replicas), commit_in_background(primary):
         wait_for_problems(primary, f"commits on {primary.name} have waited")
         assert primary.pgdba("status", "--check", code=2).out.startswith("PGDBA CRITICAL")

@@ -8,9 +8,9 @@ import pytest
 from harness.booted import Booted, install_package
 from harness.lan import Switch
 from harness.manual import manual
-from harness.node_etcd import etcdctl, member_ids
+from harness.node_etcd import etcd_status, etcd_suspended, etcdctl, leads_etcd, member_ids
 from harness.node_leader import leader_first
-from harness.nodes import CONFIG_DIR, STATE, create, join, listed, running_three, shell, votes, write
+from harness.nodes import CONFIG_DIR, STATE, create, join, listed, running_three, shell, three, votes, write
 from harness.releases import Servers, wait_healthy
 from harness.waiting import stays, wait_until
 
@@ -171,6 +171,79 @@ class TestThreeServers:
         assert_three_voters(other)
         discovered = f"grep 'discovered an etcd member endpoint=https://{server.address}:' {STATE}/log/agent.log"
         wait_until("the running agent uses the new etcd address", 120, lambda: shell(other, discovered), every=1)
+
+
+def revision(server):
+    return etcd_status(server)["header"]["revision"]
+
+
+def move_etcd_leader(db):
+    leader = next(server for server in db if leads_etcd(server))
+    etcdctl(leader, "move-leader", format(member_ids(leader)[db[db.index(leader) - 1].name], "x"))
+
+
+def commit_entries(server, count, value):
+    shell(server, f"curl -sSf --cacert {CONFIG_DIR}/ca.crt --cert {CONFIG_DIR}/server.crt --key {CONFIG_DIR}/server.key "
+          f"""-d '{{"key": "dGVzdA==", "value": "{value}"}}' 'https://{server.address}:2379/v3/kv/put?[1-{count}]' """)
+
+
+@pytest.mark.parametrize("case", ["ahead", "overtaken", "elected"])
+def test_a_member_that_diverged_from_a_restored_majority_is_replaced(servers, case):
+    """It logged "failed to publish local member" forever."""
+    db = db1, db2, db3 = three(servers)[1:]
+    before = member_ids(db1)
+    with etcd_suspended(db):
+        for server in (db1, db2):
+            shell(server, f"cp -a {STATE}/etcd /var/lib/etcd.copy")
+    if case == "elected":
+        term = etcd_status(db3)["raftTerm"] + 6
+        wait_until("a later term", 90, lambda: move_etcd_leader(db) or etcd_status(db3)["raftTerm"] >= term)
+    commit_entries(db3, 400, "bG9zdA==")
+    lost = revision(db3)
+    for server in db:
+        server.power_off()
+        server.boot()
+    for server in (db1, db2):
+        shell(server, f"rm -r {STATE}/etcd; mv /var/lib/etcd.copy {STATE}/etcd")
+        server.pgdba("node", "start", "--timeout", 1, code=None)
+    wait_until("a quorum", 60, lambda: etcdctl(db1, "put", "test", "kept"), every=1)
+    if case == "overtaken":
+        commit_entries(db1, 600, "a2VwdA==")
+    assert (revision(db1) > lost) == (case == "overtaken")
+    if case == "ahead":  # without their keepers, only the commit index proves it
+        for server in (db1, db2):
+            server.pgdba("stop", "keeper")
+    if case == "elected":  # db3 rejects db1, whose log has an earlier term
+        db2.pgdba("stop", "etcd")
+    db3.pgdba("node", "start", "--timeout", 1, code=None)
+    if case == "elected":
+        wait_until("db3 leads etcd", 60, lambda: etcd_status(db1)["leader"] == before["db3"], every=0.5)
+        db2.pgdba("start", "etcd", "--timeout", 1, code=None)
+    wait_until("db3 has a new etcd member", 150, lambda: member_ids(db1).get("db3", before["db3"]) != before["db3"], every=1)
+    for server in db:
+        start(server)
+    wait_replaced(db3, db1, before)
+    assert etcdctl(db3, "get", "test").out == etcdctl(db1, "get", "test").out
+    shell(db3, f"grep -q lost {STATE}/etcd.before-*/member/wal/*.wal; grep 'has diverged' {STATE}/log/keeper.log")
+
+
+def test_recover_ranks_the_former_leader_that_waits_for_its_voters(servers):
+    """It showed "no position" for the intact former leader, and promoted a replica that had less WAL."""
+    leader, replica, missing = leader_first(three(servers)[1:])
+    wait_until("two voters", 60, lambda: leader.psql("select count(*) from pg_stat_replication where sync_state = 'quorum'").out == "2\n")
+    shell(replica, "kill -STOP $(pgrep -f '^postgres: .*walreceiver')")
+    leader.psql("insert into t values (7)")
+    for server in (leader, missing):  # neither the leader nor the voters can change while the servers lose power
+        shell(server, "kill -STOP $(pidof etcd)")
+    for server in (leader, missing, replica):
+        server.power_off()
+    for server in (leader, replica):
+        server.boot()
+        server.pgdba("node", "start", "--timeout", 1, code=None)
+    wait_until("the former leader waits", 90, lambda: "voters confirm" in leader.pgdba("status", code=None).out, every=1)
+    done = leader.pgdba("cluster", "recover", "--yes", seconds=150)
+    assert f"{leader.name} will become the leader. Writes stored only on {missing.name} will be lost" in done.out + done.err
+    assert leader.psql("table t").out == "7\n"
 
 
 def test_new_addresses_with_one_two_and_four_servers(servers):

@@ -14,9 +14,9 @@ from harness.journal import Journal
 from harness.manual import manual
 from harness.node_etcd import LONG_TTL, TTL, etcdctl, leads_etcd, long_etcd_lease, term
 from harness.node_leader import wait_for_writes
-from harness.nodes import CONFIG_DIR, create, end_of, install, listed, run, shown_end, sign, silent
+from harness.nodes import CONFIG_DIR, end_of, install, listed, run, shown_end, sign, silent
 from harness.partitions import POSTGRES, drop
-from harness.releases import _network_of, build
+from harness.releases import _network_of
 from harness.timing import record_time
 from harness.waiting import wait_until
 
@@ -300,13 +300,3 @@ def test_hosts_are_replaced_and_leave(cluster):
         host.pgdba("node", "leave", "--yes")
         assert host.name not in listed(cluster.db1)
         run(host, line)
-
-
-def test_an_older_server_prevents_the_join(servers):
-    new, old, host = servers(3)
-    old.pgdba("node", "join", create(new), program=build("769dd78"), seconds=150)
-    for issuer in (new, old):
-        for role in ("witness", "pooler"):
-            assert f"{old.address} runs an older pgdba" in run(host, issuer.pgdba("node", "token", "--role", role).out, code=1).err
-    token = old.pgdba("node", "token", "--role", "pooler").out.split()[-1]
-    assert "no such token" in host.pgdba("node", "join", token, code=1).err

@@ -259,7 +259,7 @@ def test_a_cluster_without_a_site_is_demoted_and_promoted(unlinked):
     assert "member of this cluster" in site.cluster("demote", "--host", site.db1.address, code=REFUSED).err
     source = ("--host", unlinked.second.db1.address, "--port", 5433, "--primary-slot-name", "dr", "--restore-command", "exit 1", "--application-name", "far")
     assert [site.cluster("demote", *source, "-o", "json").json()["changed"] for _ in range(2)] == [True, False]
-    assert json.loads(curl(site.db1, site.db1, 8008, "/config").out)["standby_cluster"] == {
+    assert site.db1.pgdba("cluster", "config", "show", "-o", "json").json()["config"]["standby_cluster"] == {
         "host": unlinked.second.db1.address, "port": "5433", "primary_slot_name": "dr", "restore_command": "exit 1", "application_name": "far"}
     assert "read-only" in direct(site.db1, "insert into t values (1)", code=1).err
     assert [site.cluster("promote", "-o", "json").json()["changed"] for _ in range(2)] == [True, False]

@@ -1,4 +1,4 @@
-"""Overload and short interruptions must not cause a failover at the default failure_timeout. PGDBA_STRESS_SECONDS sets the duration.
+"""Overload and short interruptions must not cause a failover at the default failure_timeout.
 
 The primary, db1, shares one core and a real disk with the load generators. The replicas store their data on tmpfs, as if they had disks of their
 own, so that etcd's majority stays fast enough to hold an election.
@@ -14,7 +14,7 @@ import time
 
 import pytest
 
-from harness import processes
+from harness import processes, searches
 from harness.journal import CheckedThread
 from harness.node_etcd import TTL, term
 from harness.node_leader import wait_for_writes
@@ -22,7 +22,7 @@ from harness.nodes import create, join
 from harness.releases import supervised_pid, wait_healthy, write_load
 from harness.waiting import wait_until
 
-SECONDS = int(os.environ.get("PGDBA_STRESS_SECONDS", 1800))
+SECONDS = searches.scaled(480)
 FAILURE_TIMEOUT = 1.5
 CORE = max(os.sched_getaffinity(0))
 MIN_LEASE_SHARE = 0.8  # without the replica lease, the absence of failovers would prove nothing
@@ -153,8 +153,8 @@ class Interruptions:
                    lambda: supervised_pid(server, "agent") != old and server.command("curl", "-fskm", 5, "https://127.0.0.1:8008/liveness"), every=0.5)
 
 
-@pytest.mark.parametrize("seed", [1, 2])
-def test_overload_causes_no_failover(members, capsys, seed):
+def test_overload_causes_no_failover(members, capsys):
+    seed = searches.seed()
     primary, replica, _ = members
     initial = term(replica)["term"]
     leased = []

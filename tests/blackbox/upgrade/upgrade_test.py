@@ -211,11 +211,11 @@ def test_poolers_suspend_their_timeouts(old, source):
     manage(cluster, "switchover")
     cluster.wait_healthy()
     password = pathlib.Path(cluster.endpoints.passfile).read_text().split(":postgres:")[1].split("\n")[0]
-    places = {"cluster_api": ",".join(f"http://127.0.0.1:{node.rest_port}" for node in cluster.nodes.values()),
-              "cluster_dcs": cluster.etcd_endpoints()[0].replace("http", "etcd")}
+    places = {"cluster_api": {"cluster_api": ",".join(f"http://127.0.0.1:{node.rest_port}" for node in cluster.nodes.values())},
+              "cluster_dcs": cluster.etcd_pooler_settings()}
     with open_folder() as directory:
         pooler = Pooler(directory, {"postgres": "role=primary"}, users=f'"postgres" "{password}"\n', pool_mode="transaction", cluster_scope=cluster.name,
-                        failover_hold_timeout=2, query_wait_timeout=2, **{source: places[source]}).start()
+                        failover_hold_timeout=2, query_wait_timeout=2, **places[source]).start()
         try:
             with writers(cluster.pooled(port=pooler.port)) as journal:
                 cluster.primary().sql("do $$ begin for n in 1..500 loop execute format('create table t%s (n int primary key)', n); end loop; end $$", 60)

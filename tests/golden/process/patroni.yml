@@ -26,8 +26,11 @@ bootstrap:
     maximum_lag_on_failover: 1048576
     synchronous_mode: quorum
     synchronous_node_count: 1
+    pgdba_strict:
+      default: true
     pgdba_access:
       pg_hba: true
+      config_login: true
     postgresql:
       use_pg_rewind: true
       use_slots: true

@@ -35,6 +35,16 @@ TEST(Settings, ASmallDiskLowersTheLimitAndNoValueAddsALine) {
   EXPECT_EQ(text.error().text.find("hidden"), std::string::npos);
 }
 
+TEST(Settings, TheDefaultLimitAppliesOnlyWithLittleFreeSpace) {
+  wire::BackupPlan plan;
+  EXPECT_FALSE(enforces_queue_limit(plan, 1000, 100, 10));
+  EXPECT_TRUE(enforces_queue_limit(plan, 1000, 99, 10));
+  EXPECT_FALSE(enforces_queue_limit(plan, 1000, 300, 150));
+  EXPECT_TRUE(enforces_queue_limit(plan, 1000, 299, 150));
+  plan.most_waiting = 1;
+  EXPECT_TRUE(enforces_queue_limit(plan, 1000, 1000, 10));
+}
+
 TEST(Stanzas, OursNameTheirClusterAndOthersThemselves) {
   EXPECT_EQ(cluster_of(new_stanza("shop-eu")), "shop-eu");
   EXPECT_NE(new_stanza("shop"), new_stanza("shop"));

@@ -52,6 +52,29 @@ TEST_F(RecoveryTargetTest, TimeThatClocksRepeatOrLeaveOutIsRefused) {
   EXPECT_EQ(utc("2026-10-25 02:30 +02:00"), "2026-10-25T00:30:00.000000Z");
 }
 
+TEST_F(RecoveryTargetTest, NamedZoneHasItsOwnClockChanges) {
+  in_zone("Asia/Shanghai");
+  EXPECT_NE(utc("2026-10-25 02:30 Europe/Berlin").find("a clock change repeated it"), std::string::npos);
+  EXPECT_NE(utc("2026-03-29 02:30 Europe/Berlin").find("a clock change skipped it"), std::string::npos);
+  EXPECT_NE(utc("2011-12-30 12:00 Pacific/Apia").find("a clock change skipped it"), std::string::npos);
+  EXPECT_EQ(utc("2026-03-29 01:59:59.5 Europe/Berlin"), "2026-03-29T00:59:59.500000Z");
+  EXPECT_EQ(utc("2026-03-29 03:00 Europe/Berlin"), "2026-03-29T01:00:00.000000Z");
+  EXPECT_EQ(utc("2026-10-25 02:30 CET"), "2026-10-25T01:30:00.000000Z") << "the abbreviation decides";
+  EXPECT_EQ(utc("2040-07-18 15:04 Europe/Berlin"), "2040-07-18T13:04:00.000000Z") << "after the last listed change";
+  EXPECT_EQ(utc("15:04 America/New_York"), "2026-12-18T20:04:00.000000Z") << "the date is that of the named zone";
+}
+
+TEST_F(RecoveryTargetTest, UnknownZoneIsNeverTakenForUtc) {
+  for (const std::string zone : {"Europe/Nowhere", "Europe", "leapseconds", "/etc/localtime", "../zoneinfo/Asia/Tokyo"})
+    EXPECT_NE(utc("2026-12-18 15:04 " + zone).find("time zone " + zone + " is unknown"), std::string::npos) << zone;
+}
+
+TEST_F(RecoveryTargetTest, CallersZoneCanBeARule) {
+  in_zone("XST-8");
+  EXPECT_EQ(utc("2026-12-18 15:04"), "2026-12-18T07:04:00.000000Z");
+  EXPECT_EQ(utc("2026-12-18 15:04 XST"), "2026-12-18T07:04:00.000000Z");
+}
+
 TEST_F(RecoveryTargetTest, Ago) {
   EXPECT_EQ(utc("10 min ago"), "2026-12-18T19:50:00.000000Z");
   EXPECT_EQ(utc("2h ago"), "2026-12-18T18:00:00.000000Z");

@@ -23,6 +23,13 @@ TEST(Base64, refuses_what_is_not_canonical) {
   }
 }
 
+TEST(Base64, refuses_what_only_openssl_accepts) {
+  for (const char* bad : {"    Zm9v", "Zm9v    ", "Zm9v\r\n\r\n", "Zm9v----", "    ", "Zm=v", "Zm9v====", "Zm9\xff"}) {
+    EXPECT_EQ(base64_decode(bad), std::nullopt) << bad;
+  }
+  EXPECT_EQ(base64_decode(std::string_view("Zm9\0", 4)), std::nullopt);
+}
+
 TEST(Base64, any_bytes_come_back) {
   Random random(1);
   for (int i = 0; i < 200; ++i) {

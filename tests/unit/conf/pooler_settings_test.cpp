@@ -32,8 +32,8 @@ TEST(PoolerSettings, the_table_is_sorted_and_complete) {
     EXPECT_EQ(find_setting(row.name), &row);
     EXPECT_TRUE(row.acted_on || !row.not_done.empty()) << row.name;
   }
-  // 98 of 1.25, two that will be in 1.26, and 21 of our own.
-  EXPECT_EQ(setting_rows().size(), 124u);
+  // 98 of 1.25, two that will be in 1.26, and 25 of our own.
+  EXPECT_EQ(setting_rows().size(), 125u);
   EXPECT_EQ(find_setting(""), nullptr);
   EXPECT_EQ(find_setting("zzz"), nullptr);
   EXPECT_EQ(find_setting("Pool_Mode"), nullptr);
@@ -242,9 +242,10 @@ TEST(PoolerSettings, protocols_that_are_left) {
 
 TEST(PoolerSettings, set) {
   PoolerSettings settings = default_pooler_settings();
-  EXPECT_EQ(set_setting(settings, "max_client_conn", "7"), true);
+  EXPECT_TRUE(set_setting(settings, "max_client_conn", "7"));
   EXPECT_EQ(settings.max_client_conn, 7);
-  EXPECT_EQ(set_setting(settings, "listen_port", "7"), false);  // fixed at start
+  EXPECT_FALSE(set_setting(settings, "listen_port", "7"));  // fixed at start
+  EXPECT_FALSE(set_setting(settings, "sbuf_loopcnt", "7"));  // has no effect
   EXPECT_EQ(settings.listen_port, 6432);
   EXPECT_EQ(set_setting(settings, "nonsense", "7").error().text, "unknown parameter: pgbouncer/nonsense");
   EXPECT_EQ(set_setting(settings, "max_client_conn", "x\n" + std::string(500, 'y')).error().text,

@@ -269,6 +269,17 @@ TEST_F(EtcdTest, logs_in_where_etcd_wants_it) {
     auto watch = dcs->watch("/s/", 0);
     auto batch = co_await watch->next(in(2s));
     EXPECT_TRUE(batch) << (batch ? "" : batch.error().text);
+    // Newer versions of etcd rejected the status request, which had no token, so no member was discovered.
+    options.endpoints = {cluster->url(0)};
+    auto discovering = make_etcd_store(loop, options).value();
+    int discovered = 0;
+    for (const BootTime limit = in(20s); discovered < 3 && loop.now() < limit;) {
+      co_await loop.sleep_for(20ms);
+      const auto members = co_await discovering->look();
+      discovered = 0;
+      for (const auto& member : members) discovered += member.answers.value_or(false) ? 1 : 0;
+    }
+    EXPECT_EQ(discovered, 3);
     // Tokens of the simple kind die with the member that gave them.
     cluster->kill(0);
     // When it led etcd, a write in that moment may rightly end as unknown.

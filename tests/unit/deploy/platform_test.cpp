@@ -19,7 +19,6 @@ TEST(Platform, a_data_server_needs_the_architecture_of_its_cluster) {
   const auto refused = compare_architecture("x86_64", required);
   ASSERT_FALSE(refused);
   EXPECT_EQ(refused.error().exit, Exit::refused);
-  EXPECT_TRUE(compare_architecture("x86_64", parse_requirements("{}").value().architecture)) << "an older pgdba";
 }
 
 }  // namespace

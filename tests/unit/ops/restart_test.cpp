@@ -42,6 +42,7 @@ struct Restart : ::testing::Test {
   std::string leader = "a";
   std::vector<std::string> restarted;
   int switchovers = 0;
+  bool standby_cluster = false;  // it has no unlogged rows, so its switchover needs no SQL
   std::function<void(const std::string&)> after_restart = [](const std::string&) {};
   MembersOptions options;
 
@@ -77,7 +78,8 @@ struct Restart : ::testing::Test {
     if (out.pending_restart) out.pending_restart_reason["shared_buffers"] = {"100", "200"};
     out.cluster_unlocked = leader.empty();
     out.role = name == leader ? model::Role::primary : model::Role::replica;
-    if (name == leader) {
+    if (name == leader && standby_cluster) out.role = model::Role::standby_leader;
+    if (name == leader && !standby_cluster) {
       out.primary = wire::PrimaryXlog{Lsn{100}};
     } else {
       out.replica = wire::ReplicaXlog{Lsn{100}, Lsn{100}, std::nullopt, false};
@@ -92,7 +94,7 @@ struct Restart : ::testing::Test {
     for (const auto& [name, member] : members) {
       wire::MemberReport one;
       one.name = name;
-      one.role = name == leader ? "leader" : "replica";
+      one.role = name != leader ? "replica" : standby_cluster ? "standby_leader" : "leader";
       one.state = name == leader ? "running" : "streaming";
       out.members.push_back(one);
     }
@@ -125,9 +127,17 @@ struct Restart : ::testing::Test {
 };
 
 TEST_F(Restart, ALeaderThatCannotBeSwitchedAwayFromRestartsInPlace) {
+  standby_cluster = true;
   auto done = restart(context, options);
   ASSERT_TRUE(done) << done.error().text;
   EXPECT_EQ(switchovers, 1);
+  EXPECT_EQ(join(restarted, " "), "b c a");
+}
+
+TEST_F(Restart, ALeaderWhoseUnloggedTablesCannotBeCheckedRestartsInPlace) {
+  auto done = restart(context, options);
+  ASSERT_TRUE(done) << done.error().text;
+  EXPECT_EQ(switchovers, 0);
   EXPECT_EQ(join(restarted, " "), "b c a");
 }
 

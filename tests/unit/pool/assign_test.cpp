@@ -660,6 +660,22 @@ TEST_F(PoolArrivals, a_closed_gate_is_a_warning_only_when_it_lasts) {
   EXPECT_EQ(logged().at(0), "server login failed: FATAL pg_hba.conf rejects connection");
 }
 
+// A login that pg_hba.conf refused waited for client_login_timeout, and then read "server down".
+TEST_F(PoolArrivals, a_rejection_is_passed_on_when_the_leader_admits_clients) {
+  const auto reject = [&](Server& server) {
+    const std::string name = FakeHost::of(server).name;
+    rig.step(name + "! connected");
+    rig.step(name + ": F(28000,pg_hba.conf rejects connection)");
+  };
+  const auto waits = [&] { return rig.core().pools().front()->clients != 0; };
+  fail_for(10000, reject);
+  rig.directory.leader_admits = true;
+  fail_for(1900, reject);
+  EXPECT_TRUE(waits()) << "the member key can be outdated";
+  for (int attempts = 0; attempts < 10 && waits(); ++attempts) fail_for(25, reject);
+  EXPECT_FALSE(waits());
+}
+
 // Who waits for the server finds in the log where it is, whatever was left out before.
 TEST_F(PoolArrivals, a_server_that_gets_in_is_said) {
   refuse_for(500, "connect failed: Connection refused");

@@ -98,7 +98,7 @@ TEST(PoolDefinitions, a_trigger_is_reached_only_by_a_write) {
 
 TEST(PoolCatalog, forgets_only_what_reaches_a_changed_name) {
   const std::atomic<uint64_t> ddl_count{0};
-  Catalog catalog(ddl_count);
+  Catalog catalog(ddl_count, ddl_count);
   catalog.replace_versions(versions_of({{"f", 1}, {"g", 2}}), 10);
   catalog.add(function("f", "begin return v; end"));
   catalog.add(function("g", "begin return g(); end"));
@@ -114,14 +114,56 @@ TEST(PoolCatalog, forgets_only_what_reaches_a_changed_name) {
 
 TEST(PoolCatalog, is_current_for_one_second_without_ddl) {
   std::atomic<uint64_t> ddl_count{0};
-  Catalog catalog(ddl_count);
+  Catalog catalog(ddl_count, ddl_count);
   EXPECT_FALSE(catalog.is_current(0));
   catalog.replace_versions({}, 10);
-  catalog.confirm(5, 0);
+  catalog.confirm({}, 1'000'005);
   EXPECT_TRUE(catalog.is_current(1'000'004));
   EXPECT_FALSE(catalog.is_current(1'000'005));
   ++ddl_count;
   EXPECT_FALSE(catalog.is_current(10));
+}
+
+TEST(PoolCatalog, assumes_an_immutable_function_reads_the_session_unless_surveyed) {
+  std::atomic<uint64_t> all{0}, code{0};
+  Catalog catalog(all, code);
+  EXPECT_TRUE(catalog.facts(0).immutable_reads_session);
+  EXPECT_FALSE(catalog.facts(0).caches_sequences);
+  catalog.replace_versions(versions_of({{kCachedSequences, 1}}), 0);
+  catalog.confirm({}, 100);
+  EXPECT_TRUE(catalog.facts(0).immutable_reads_session);
+  EXPECT_TRUE(catalog.facts(0).caches_sequences);
+  catalog.replace_survey({.unnamed = {}, .immutable_reads_session = false});
+  catalog.confirm({}, 100);
+  ++all;
+  EXPECT_FALSE(catalog.facts(99).immutable_reads_session);
+  EXPECT_TRUE(catalog.facts(100).immutable_reads_session);
+  catalog.schedule.running = true;
+  EXPECT_FALSE(catalog.facts(100).immutable_reads_session);
+  ++code;
+  EXPECT_TRUE(catalog.facts(99).immutable_reads_session);
+}
+
+TEST(PoolBehavior, finds_reads_of_settings_and_of_the_role) {
+  for (const std::string_view body : {"select current_setting('a.b')", "select current_user", "show role",
+                                      "select pg_has_role('a', 'member')", "select to_tsvector(concat($1, $2))"})
+    EXPECT_TRUE(source_of_body(body, Language::sql).behavior.reads_session) << body;
+  for (const std::string_view body : {"select 'current_user'", "select to_tsvector('english', $1)"})
+    EXPECT_FALSE(source_of_body(body, Language::sql).behavior.reads_session) << body;
+}
+
+TEST(PoolBehavior, only_a_temporary_slot_is_a_resource) {
+  const auto pins = [](const std::string& call) { return traces_of("select pg_" + call).pins; };
+  for (const char* call :
+       {"create_physical_replication_slot('a', true, true)", "create_logical_replication_slot(f(1, 2), 'p', $1)",
+        "create_physical_replication_slot(temporary => true, slot_name := 'a')",
+        "create_logical_replication_slot('a', 'p', false or x)", "copy_physical_replication_slot('a', 'b')"})
+    EXPECT_EQ(pins(call), trace::resource) << call;
+  for (const char* call :
+       {"create_physical_replication_slot('a', true)", "create_logical_replication_slot('a', 'p', false, true)",
+        "create_logical_replication_slot('a', 'p', twophase => true)",
+        "create_physical_replication_slot(concat(a, b, c), temporary := false)"})
+    EXPECT_EQ(pins(call), 0U) << call;
 }
 
 TEST(PoolEvidence, covers_the_statements_that_were_bound) {
@@ -139,10 +181,10 @@ TEST(PoolEvidence, covers_the_statements_that_were_bound) {
 
 TEST(PoolEvidence, needs_versions_from_before_the_transaction) {
   const std::atomic<uint64_t> ddl_count{0};
-  const auto catalog = std::make_shared<Catalog>(ddl_count);
+  const auto catalog = std::make_shared<Catalog>(ddl_count, ddl_count);
   catalog->replace_versions({}, 10);
   for (const int64_t began_at : {5, 15}) {
-    Evidence evidence({catalog, began_at, {}, {}, source_of_body("table t", Language::sql)});
+    Evidence evidence({catalog, began_at, {}, {}, source_of_body("table t", Language::sql), true, {}});
     EXPECT_EQ(evidence.complete(), began_at == 5);
     EXPECT_FALSE(evidence.proves_read());
   }

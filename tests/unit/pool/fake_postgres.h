@@ -229,29 +229,38 @@ class FakePostgres {
     ready();
   }
 
-  // Its SET in front of a client's statement.
+  // Its reset and its SET in front of a client's statement.
   void put_right(std::string_view text) {
     const Own before = session_;
     for (size_t end = text.find(';'); end != std::string_view::npos; text.remove_prefix(end + 1), end = text.find(';')) {
-      const std::string_view one = text.substr(0, end);
-      std::string name = between(one, " ", '=');
-      std::erase(name, '"');
-      if (clerk_dropped_ && name == "role" && one.ends_with("E'clerk'")) {
-        go_back_to(before);
-        error("22023", kNoClerk, false);
-        break;
-      }
-      if (one == "RESET ALL") reset_all();
-      else if (one.starts_with("SELECT pg_catalog.set_config(")) session_.settings[between(one, "(E'", '\'')] = between(one, ",E'", '\'');
-      else if (one == "RESET ROLE") session_.settings.erase("role");
-      else if (one == "SET SESSION AUTHORIZATION DEFAULT") authorize("");
-      else if (one.starts_with("RESET ")) session_.settings.erase(name);
-      else if (name == "TimeZone") set_zone(between(one, "=E'", '\''));
-      else if (name == "search_path") session_.settings[name] = '"' + between(one, "=E'", '\'') + '"';  // a literal is one element
-      else session_.settings[name] = between(one, "=E'", '\'');
-      wire::append_command_complete(out_, "SET");
+      if (apply(text.substr(0, end), false)) continue;
+      go_back_to(before);
+      break;
     }
     ready();
+  }
+
+  // False: it has failed.
+  bool apply(std::string_view one, bool extended) {
+    static const std::map<std::string_view, char> ends{{"DISCARD TEMP", 't'}, {"UNLISTEN *", 'n'}, {"CLOSE ALL", 'c'}};
+    std::string name = between(one, " ", '=');
+    std::erase(name, '"');
+    if (clerk_dropped_ && name == "role" && one.ends_with("E'clerk'")) {
+      error("22023", kNoClerk, extended);
+      return false;
+    }
+    if (one == "RESET ALL") reset_all();
+    else if (ends.contains(one)) session_.things.erase(ends.at(one));
+    else if (one.ends_with("pg_advisory_unlock_all()")) lock_ = false;
+    else if (one.starts_with("SELECT pg_catalog.set_config(")) session_.settings[between(one, "(E'", '\'')] = between(one, ",E'", '\'');
+    else if (one == "RESET ROLE") session_.settings.erase("role");
+    else if (one == "SET SESSION AUTHORIZATION DEFAULT") authorize("");
+    else if (one.starts_with("RESET ")) session_.settings.erase(name);
+    else if (name == "TimeZone") set_zone(between(one, "=E'", '\''));
+    else if (name == "search_path") session_.settings[name] = '"' + between(one, "=E'", '\'') + '"';  // a literal is one element
+    else if (one.find("=E'") != std::string_view::npos) session_.settings[name] = between(one, "=E'", '\'');
+    wire::append_command_complete(out_, "SET");
+    return true;
   }
 
   void set_zone(const std::string& zone) {
@@ -315,6 +324,11 @@ class FakePostgres {
   // False: goes on with a COPY.
   bool run(const std::string& text, Copy how) {
     const bool simple = how == Copy::simple;
+    resetting_ = text == "RESET ALL" || (resetting_ && text != "COMMIT");
+    if (resetting_) {
+      resetting_ = apply(text, true);
+      return true;
+    }
     if (text == "rollback to s" && savepoint_) {
       go_back_to(*savepoint_);
       status_ = 'T';
@@ -388,6 +402,7 @@ class FakePostgres {
   std::map<std::string, std::string> startup_;
   std::string prepared_;  // the text of p
   bool lock_ = false;
+  bool resetting_ = false;  // within the pooler's pipeline
   bool clerk_dropped_ = false;
   std::optional<Own> savepoint_;
   Own session_, before_;  // now, and at the beginning of the transaction

@@ -167,6 +167,8 @@ class FakeDirectory : public Directory {
   void keep_derived(std::string_view, const Secret& password, const KnownKeys& keys) override {
     derived[password.reveal()] = keys.keys;
   }
+  std::optional<bool> admits_clients(const std::string&) override { return leader_admits; }
+  std::optional<bool> leader_admits = false;
   void remember(std::string_view, const KnownKeys&) override {}
   void remember_password(std::string_view, const Secret& password) override { typed = password; }
   void judge(Client& client, const Secret& password) override { judged.emplace_back(&client, password); }

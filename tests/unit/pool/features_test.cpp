@@ -739,6 +739,28 @@ TEST_F(Features, HeldClientsAreTold) {
   EXPECT_EQ(last_error(take(client)).sqlstate, "08006");
 }
 
+// A switchover disconnected the clients that had already queued for failover_hold_timeout.
+TEST_F(Features, OnlyTimeWithoutAPrimaryCountsAgainstTheHold) {
+  settings.pool_mode = PoolMode::transaction;
+  settings.default_pool_size = 1;
+  settings.failover_hold_timeout = 20s;
+  db().route = Route::primary;
+  Client& running = login();
+  answer();
+  Client& queued = login();
+  core().client_input(running, query("select 1"));
+  core().client_input(queued, query("select 2"));
+  pass(40s);
+  for (int news = 0; news < 19; ++news) {
+    core().set_route(Route::primary, {.open = false, .term = 0, .fresh_until = 0, .why = kSwitchover});
+    pass(1s);
+    ASSERT_FALSE(queued.dead) << news;
+  }
+  take(queued);
+  pass(2s);
+  EXPECT_EQ(last_error(take(queued)).text, "no primary is available: a switchover (failover_hold_timeout)");
+}
+
 TEST_F(Features, TimeoutsStartAfterAMajorUpgrade) {
   settings.pool_mode = PoolMode::transaction;
   settings.failover_hold_timeout = settings.query_wait_timeout = settings.query_timeout = 20s;

@@ -3,6 +3,7 @@
 #include <stdexcept>
 #include <vector>
 
+#include "pool/recovery/recovery.h"
 #include "unit/wire/inverses.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
@@ -36,12 +37,16 @@ std::string framed(char type, std::string_view body) {
 std::string asked(std::string_view sql) {
   static constexpr std::pair<std::string_view, std::string_view> parts[] = {{"pg_show_all_settings", "settings"}, {"SELECT 't'", "temporary"}, {"SELECT 'n'", "channel"},
                                                                             {"SELECT 'c'", "cursor"},    {"SELECT 'l'", "lock"},      {"SELECT 'p'", "prepared"}};
-  constexpr std::string_view named = "SELECT 's',E'";
+  constexpr std::string_view named = "SELECT 's',n,", literal = "(E'";
   std::string text;
   const auto add = [&](std::string_view part) { text += (text.empty() ? "ask(" : ",") + std::string(part); };
   const bool all = sql.find("pg_show_all_settings") != std::string_view::npos;
   for (size_t at = sql.find(named); !all && at != std::string_view::npos; at = sql.find(named, at + 1)) {
-    add(sql.substr(at + named.size(), sql.find('\'', at + named.size()) - at - named.size()));
+    std::string_view list = sql.substr(0, sql.find(" v(n)", at)).substr(sql.find("VALUES", at));
+    while (list.find(literal) != std::string_view::npos) {
+      list.remove_prefix(list.find(literal) + literal.size());
+      add(list.substr(0, list.find('\'')));
+    }
   }
   for (const auto& [word, name] : parts) {
     if (sql.find(word) != std::string_view::npos) add(name);
@@ -133,6 +138,8 @@ std::string from_server_message(std::string_view name, std::string_view first, s
     wire::append_error(out, {.severity = "FATAL", .sqlstate = first, .message = second});
   else if (name == "N")
     wire::append_notice(out, {.severity = "NOTICE", .sqlstate = "00000", .message = first});
+  else if (name == "canceled_wait")
+    out = framed('N', "SWARNING\0VWARNING\0C01000\0Mcanceled wait\0RSyncRepWaitForLSN\0\0"s);
   else if (name == "A")
     out = framed('A', "\0\0\0\1x\0\0"s);
   else if (name == "S")
@@ -182,6 +189,8 @@ std::string show(char type, std::string_view body, bool from_client) {
     switch (type) {
       case 'Q': {
         const std::string_view sql = reader.text();
+        if (sql == kSynchronousCommit) return "synchronous_commit";
+        if (sql.find("SHOW synchronous_standby_names") != std::string_view::npos) return "backends";
         const std::string question = sql.starts_with("/* pgdba catalog */") ? "catalog" : asked(sql);
         return question.empty() ? "Q(" + shortened(sql) + ")" : question;
       }

@@ -1,5 +1,6 @@
 #include "unit/pool/rig.h"
 
+#include <algorithm>
 #include <sstream>
 #include <stdexcept>
 
@@ -160,8 +161,8 @@ void Rig::step(std::string_view line) {
     std::string secret(4, 0);
     wire::store_u32(secret.data(), static_cast<uint32_t>(key));
     core().cancel({static_cast<uint32_t>(key >> 32), secret});
-  } else if (verb == "cancelled") {
-    core().cancel_sent(static_cast<Server&>(conn));
+  } else if (verb == "cancelled" || verb == "unreached") {
+    core().cancel_sent(static_cast<Server&>(conn), verb == "cancelled");
   } else {
     throw std::runtime_error("unknown event " + std::string(line));
   }
@@ -224,6 +225,8 @@ void Rig::check() {
     for (Client& client : pool->waiting)
       EXPECT_TRUE(client.state == ClientState::waiting && client.server == nullptr && !client.dead);
     servers += here;
+    for (const ServerList* list : {&pool->busy, &pool->arriving})
+      servers -= static_cast<int>(std::ranges::count_if(*list, &Server::beyond_limits));
   }
   EXPECT_EQ(servers, ledger.total);
   for (const auto& peer : host.peers) {

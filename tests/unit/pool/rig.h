@@ -6,7 +6,7 @@
 //   > a: D(a1) C(SELECT 1) Z(I)
 //
 // Events: "a! in [k=v …]" (the whole login), "a! start k=v …" (the startup packet), "a! gone", "a! terminate", "a!
-// cancel", "a! slow", "a! fast"; "1! up" (the whole login), "1! connected", "1! lost", "1! cancelled"; "wait N" and
+// cancel", "a! slow", "a! fast"; "1! up" (the whole login), "1! connected", "1! lost", "1! cancelled", "1! unreached"; "wait N" and
 // "tick N" (seconds; a tick looks at limits), "limit N" (max_prepared_statements), "route open|closed|unreachable [TERM [LEADER [CANDIDATE]]]".
 // Decisions: "> 1! connect [to CANDIDATE]", "> a! closed", "> 1! cancel". run() carries out the lines without ">" and gives the script as it should have been; a test
 // compares the two.

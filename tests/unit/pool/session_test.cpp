@@ -35,8 +35,14 @@ TEST(PoolSession, is_the_clients_own) {
        a! cancel
        > 1! cancel
        1: C(SET) Z(I)
+       > 2! connect
+       2! up
+       > 2: backends
+       2: D() D(f) D(1) Z(I)
        > 1: ask(search_path)
+       > 2: X
        > a: C(SET) Z(I)
+       > 2! closed
        a! gone
        > a! closed
        b: Q(select 2)
@@ -195,8 +201,8 @@ TEST(PoolSession, is_the_clients_own) {
        1: C(DISCARD SEQUENCES) Z(I) 1 Z(I)
        > a: 1 Z(I)
        b: Q(select nextval('s'))
-       > 1: Q(DISCARD SEQUENCES) Q(select nextval('s'))
-       1: C(DISCARD SEQUENCES) Z(I) D(b1) C(SELECT 1) Z(I)
+       > 1: Q(select nextval('s'))
+       1: D(b1) C(SELECT 1) Z(I)
        > b: D(b1) C(SELECT 1) Z(I)
        a: B(,) E S
        > 1: Q(DISCARD SEQUENCES) P(,select lastval()) B(,) E S

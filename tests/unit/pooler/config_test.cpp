@@ -8,7 +8,7 @@ namespace {
 
 pool::Settings core_of(std::string_view key, std::string_view value) {
   conf::PoolerSettings settings = conf::default_pooler_settings();
-  EXPECT_EQ(conf::set_setting(settings, key, value), true) << key;
+  EXPECT_TRUE(conf::set_setting(settings, key, value)) << key;
   return core_settings(settings);
 }
 

@@ -4,11 +4,11 @@
 namespace pgdba::sim {
 namespace {
 
-// The event occurs while the member holds the lock but is not yet a primary.
+// The event occurs while the member holds the lock but is not yet a primary. World::when() looks too rarely for that.
 Story::Event when_elected(const Story::Event& event) {
   return [event](World& world, int member) {
-    world.when([&world, member] { return world.leader() == member; }, [&world, member, event] { event(world, member); },
-               10s);
+    if (world.leader() == member) return event(world, member);
+    world.events.after(100us, [&world, member, event] { when_elected(event)(world, member); });
   };
 }
 
@@ -21,10 +21,10 @@ TEST(Accident, an_agent_that_restarts_before_its_promotion_goes_on_with_it) {
     a: postmaster killed
     until settled
     > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > a: start_pg as standby: waiting for b to become the primary of term 4
-    > b: writes leader, sync: the former leader is resuming with its own data, term 5
-    > b: promote: leader of term 5
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 3
+    > a: start_pg as standby: waiting for b to become the primary of term 3
+    > b: writes leader, sync: the former leader is resuming with its own data, term 4
+    > b: promote: leader of term 4
   )");
 }
 
@@ -37,21 +37,21 @@ TEST(Accident, a_member_that_was_elected_and_never_promoted_is_replaced) {
     a: postmaster killed
     wait 20s
     > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 3
     > a: write_freeze_record: a quorum of replicas cannot reach b
     > c: write_freeze_record: a quorum of replicas cannot reach b
-    > a: writes promise: streaming stopped at LSN on timeline 3
-    > c: writes promise: streaming stopped at LSN on timeline 3
-    > a: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 5
-    > a: clear_freeze_record: this member is now the leader
-    > a: start_pg as standby: preparing for promotion
-    > c: clear_freeze_record: the election has finished
-    > a: promote: leader of term 5
-    > a: writes sync: commits wait for 1 of (b,c) -> 1 of (c)
+    > a: writes promise: streaming stopped at LSN on timeline 1
+    > c: writes promise: streaming stopped at LSN on timeline 1
+    > c: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 4
+    > c: clear_freeze_record: this member is now the leader
+    > c: promote: leader of term 4
+    > a: clear_freeze_record: the election has finished
+    > a: start_pg as standby: following c
+    > c: writes sync: commits wait for 1 of (a,b) -> 1 of (a)
     b: power back
     until settled
-    > b: start_pg as standby: following a
-    > a: writes sync: commits wait for 1 of (c) -> 1 of (b,c)
+    > b: start_pg as standby: following c
+    > c: writes sync: commits wait for 1 of (a) -> 1 of (a,b)
   )");
 }
 
@@ -65,25 +65,25 @@ TEST(Accident, no_data_is_given_up_for_a_leader_that_has_lost_its_disk) {
     until settled
     > c: write_freeze_record: no member owns the leader lock
     > b: write_freeze_record: no member owns the leader lock
-    > b: writes promise: streaming stopped at LSN on timeline 3
-    > c: writes promise: streaming stopped at LSN on timeline 3
-    > b: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 4
+    > b: writes promise: streaming stopped at LSN on timeline 1
+    > c: writes promise: streaming stopped at LSN on timeline 1
+    > b: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 3
     > b: clear_freeze_record: this member is now the leader
-    > b: promote: leader of term 4
     > c: clear_freeze_record: the election has finished
+    > b: promote: leader of term 3
     > b: writes sync: no standby is streaming: no other member can take over from now on
     > a: clone from b: the data directory is empty
     > c: stop_pg fast: reinitialize requested
     > c: mark_novote: reinitialize requested
     > c: clone from b: reinitialize requested
-    > a: start_pg as standby: following b
     > c: answer 1 reinitialized: clone finished
     > c: start_pg as standby: following b
     > b: writes sync: commits wait for no standby -> 1 of (c)
-    > b: writes sync: commits wait for 1 of (c) -> 1 of (a,c)
     > c: clear_novote: confirmed by the leader
-    wait 1s
+    > a: start_pg as standby: following b
+    > b: writes sync: commits wait for 1 of (c) -> 1 of (a,c)
     > a: clear_novote: confirmed by the leader
+    wait 1s
   )");
 }
 
@@ -123,6 +123,7 @@ TEST(Accident, the_only_voter_of_a_strict_cluster_loses_its_disk) {
     > b: clone from a: the data directory is empty
     > b: start_pg as standby: following a
     > a: writes sync: commits wait for no standby -> 1 of (b)
+    > b: clear_novote: confirmed by the leader
   )");
 }
 
@@ -164,12 +165,12 @@ TEST(Accident, all_standbys_of_a_strict_cluster_need_a_clone) {
     c: power back
     until settled
     > a: writes sync: the last voters requested removal because their data will be replaced
-    > b: mark_novote: local timeline 3 does not match the record in etcd
-    > b: clone from a: local timeline 3 does not match the record in etcd
+    > b: mark_novote: local timeline 1 does not match the record in etcd
+    > b: clone from a: local timeline 1 does not match the record in etcd
     > b: start_pg as standby: following a
-    > c: mark_novote: local timeline 3 does not match the record in etcd
-    > c: clone from a: local timeline 3 does not match the record in etcd
     > a: writes switchover: the restart has finished
+    > c: mark_novote: local timeline 1 does not match the record in etcd
+    > c: clone from a: local timeline 1 does not match the record in etcd
     > a: writes sync: commits wait for no standby -> 1 of (b)
     > b: clear_novote: confirmed by the leader
     > c: start_pg as standby: following a
@@ -202,17 +203,17 @@ TEST(Accident, a_former_leader_with_nosync_has_a_vote) {
     a: postmaster killed
     wait 20s
     > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > c: write_freeze_record: a quorum of replicas cannot reach b
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 3
     > a: write_freeze_record: a quorum of replicas cannot reach b
-    > a: writes promise: streaming stopped at LSN on timeline 3
-    > c: writes promise: streaming stopped at LSN on timeline 3
-    > a: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 5
-    > c: clear_freeze_record: the election has finished
-    > a: clear_freeze_record: this member is now the leader
-    > a: start_pg as standby: preparing for promotion
-    > a: promote: leader of term 5
-    > a: writes sync: commits wait for 1 of (b,c) -> 1 of (c)
+    > c: write_freeze_record: a quorum of replicas cannot reach b
+    > a: writes promise: streaming stopped at LSN on timeline 1
+    > c: writes promise: streaming stopped at LSN on timeline 1
+    > c: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 4
+    > c: clear_freeze_record: this member is now the leader
+    > c: promote: leader of term 4
+    > a: clear_freeze_record: the election has finished
+    > a: start_pg as standby: following c
+    > c: writes sync: no standby is streaming: no other member can take over from now on
   )");
   EXPECT_GE(story.world().leader(), 0);
 }

@@ -13,7 +13,7 @@ TEST(Story, the_leader_key_vanishes) {
   expect_story(story, R"(
     a: all leases end
     wait 2s
-    > a: writes leader: the leader key has disappeared, and there has been no other leader since term 3
+    > a: writes leader: the leader key has disappeared, and there has been no other leader since term 2
   )");
 }
 
@@ -50,8 +50,8 @@ TEST(Story, without_etcd_the_last_primary_serves_reads) {
     until settled
     > a: stop_pg immediate: etcd is reachable again: stopping the read-only server
     > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > b: promote: leader of term 4
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 3
+    > b: promote: leader of term 3
     > a: start_pg as standby: following b
     > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
     > b: writes sync: commits wait for 1 of (c) -> 1 of (a,c)
@@ -99,8 +99,12 @@ TEST(Story, an_interrupted_recovery_does_not_excuse_a_later_restore_of_etcd) {
   world.when([&] { return world.etcd.state().leader.has_value(); }, [&] { world.node(0).power_off(); }, 60s);
   story.run("wait 60s\na: power back\nuntil a leads\nb: power back\nc: power back\nuntil settled\nwait 5s");
   restore_outdated_etcd(world);
-  story.run("wait 40s");
-  EXPECT_TRUE(world.waits_for_a_person());
+  const uint32_t in_snapshot = world.etcd.state().term->value.timeline;
+  const std::string transcript = story.run("wait 40s");
+  EXPECT_EQ(transcript.find("\n! "), std::string::npos) << transcript;
+  EXPECT_EQ(world.etcd.state().term->value.cause, "recovery");  // D7
+  EXPECT_GT(world.etcd.state().term->value.timeline, in_snapshot + 1);
+  EXPECT_TRUE(world.settled());
 }
 
 // a is forced to lead while b and c, which have seen many more terms and timelines, are down.

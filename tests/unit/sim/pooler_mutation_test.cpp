@@ -42,12 +42,12 @@ TEST_P(PoolerMutation, IsCaught) {
 
 INSTANTIATE_TEST_SUITE_P(Rules, PoolerMutation,
                          testing::Values(Broken{"newest_term_only", 60, "B"}, Broken{"fresh_view_only", 25, "B"}, Broken{"hold_in_switchover", 10, "C"},
-                                         Broken{"owes_nothing", 5, "bytes", kRecoveryFocus}, Broken{"verify_first", 15, "bytes"}, Broken{"doubt_is_said", 10, "bytes"},
+                                         Broken{"owes_nothing", 30, "bytes", kRecoveryFocus}, Broken{"verify_first", 15, "bytes"}, Broken{"doubt_is_said", 10, "bytes"},
                                          Broken{"waits_for_gate", 15, "bytes"}, Broken{"verify_after_promotion", 15, "bytes"},
                                          Broken{"own_parameters", 5, "bytes"}, Broken{"whole_messages", 30, "bytes"},
                                          Broken{"supported_leader_only", 20, "Q", "q4"}, Broken{"id_before_commit", 30, "bytes", kRecoveryFocus},
                                          Broken{"id_boundary", 30, "A", kRecoveryFocus}, Broken{"replicated_commit", 60, "A", kRecoveryFocus},
-                                         Broken{"proven_read", 30, "A", kRecoveryFocus},
+                                         Broken{"proven_read", 30, "bytes", kRecoveryFocus},
                                          Broken{"identical_results", 60, "bytes", kRecoveryFocus}, Broken{"standby_in_recovery", 200, "B", kStandbyFocus}),
                          [](const auto& each) { return std::string(each.param.rule); });
 

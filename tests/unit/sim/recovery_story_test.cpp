@@ -21,13 +21,13 @@ TEST(RecoveryStory, who_has_the_newest_data_leads_when_all_have_told) {
     c: power back
     a: power back
     wait 20s
-    > a: start_pg as standby: no leader: serving reads only
     > c: start_pg as standby: no leader: serving reads only
+    > a: start_pg as standby: no leader: serving reads only
     b: power back
     until settled
     > b: start_pg as standby: no leader: serving reads only
-    > a: writes initialize, leader, sync: all members have reported their positions, and none is ahead, term 4
-    > a: promote: leader of term 4
+    > a: writes initialize, leader, sync: all members have reported their positions, and none is ahead, term 3
+    > a: promote: leader of term 3
     > a: writes sync: commits wait for no standby -> 1 of (b,c)
   )");
 }
@@ -43,19 +43,19 @@ TEST(RecoveryStory, an_empty_member_makes_no_database_beside_data) {
     a: power back
     b: power back
     wait 30s
-    > a: start_pg as standby: no leader: serving reads only
     > b: start_pg as standby: no leader: serving reads only
+    > a: start_pg as standby: no leader: serving reads only
     b: told to lead
     until settled
-    wait 1s
-    > b: writes initialize, leader, sync: requested by the operator, term 1004
+    > b: writes initialize, leader, sync: requested by the operator, term 1003
     > b: answer 1 b is now the leader: the leader lock was acquired
-    > b: promote: leader of term 1004
+    > b: promote: leader of term 1003
     > c: clone from b: the data directory is empty
-    > c: start_pg as standby: following b
     > b: writes sync: commits wait for no standby -> 1 of (a)
-    > c: clear_novote: confirmed by the leader
+    > c: start_pg as standby: following b
     > b: writes sync: commits wait for 1 of (a) -> 1 of (a,c)
+    wait 1s
+    > c: clear_novote: confirmed by the leader
   )");
 }
 
@@ -71,7 +71,7 @@ TEST(RecoveryStory, a_demoted_primary_becomes_the_standby_leader) {
     cluster: has a remote primary
     wait 10s
     > a: stop_pg fast: demoting to a standby cluster
-    > a: writes leader, no sync: the cluster is now a standby cluster, term 4
+    > a: writes leader, no sync: the cluster is now a standby cluster, term 3
     > a: start_pg as standby: leading the standby cluster
   )");
 }

@@ -13,9 +13,9 @@ TEST(StopsStory, a_leaders_agent_that_ends_hands_over_like_a_switchover) {
     > a: writes switchover: switchover to b
     > a: stop_pg fast: switchover to b
     > a: writes switchover: stopped at LSN; b may take the lock
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > b: promote: leader of term 4
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 3
     > a: exit: PostgreSQL has stopped
+    > b: promote: leader of term 3
     > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
     a: agent started
     until settled
@@ -52,8 +52,8 @@ TEST(StopsStory, failover_priority_counts_in_planned_changes) {
     > a: writes switchover: switchover to c
     > a: stop_pg fast: switchover to c
     > a: writes switchover: stopped at LSN; c may take the lock
-    > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > c: promote: leader of term 4
+    > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 3
+    > c: promote: leader of term 3
   )");
 }
 
@@ -77,8 +77,8 @@ TEST(StopsStory, a_former_primary_archives_before_it_follows) {
     > a: writes switchover: switchover to b
     > a: stop_pg fast: switchover to b
     > a: writes switchover: stopped at LSN; b may take the lock
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > b: promote: leader of term 4
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 3
+    > b: promote: leader of term 3
     wait 1s
     > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
     until settled
@@ -100,8 +100,8 @@ TEST(StopsStory, a_member_that_is_needed_does_not_archive_first) {
     > a: writes switchover: switchover to b
     > a: stop_pg fast: switchover to b
     > a: writes switchover: stopped at LSN; b may take the lock
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > b: promote: leader of term 4
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 3
+    > b: promote: leader of term 3
     > a: stop_pg immediate: writes on b are waiting for this member; the agent will archive the remaining WAL
     > a: start_pg as standby: following b
     until settled

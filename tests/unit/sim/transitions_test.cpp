@@ -7,6 +7,7 @@
 #include <span>
 
 #include "sim/loss.h"
+#include "sim/older_copies.h"
 #include "unit/golden.h"
 #include "unit/sim/story.h"
 
@@ -83,6 +84,7 @@ constexpr Scenario kEtcdDataLossScenarios[] = {
     {"manual recovery", Situation::ordered_to_lead,
      "cluster: all hosts down and etcd wiped; a: power back; b: power back; wait 5s; a: recovery requested; "
      "until a leads"},
+    {"older copies of two servers", Situation::keeps_writes, "cluster: older majority restored; wait 40s"},
 };
 
 constexpr Scenario kStandbyClusterScenarios[] = {
@@ -135,6 +137,7 @@ void add_scenario_events(Story& story) {
   });
   story.on("written to the leader key", [](World& w, int m) { w.etcd.put({model::KeyKind::leader, {}}, w.name(m)); });
   story.on("all hosts down and etcd wiped", [](World& w, int) { stop_all_without_etcd(w); });
+  story.on("older majority restored", [](World& w, int) { restore_older_majority(w, Random(1)); });
   story.on("recovery requested", [](World& w, int m) { w.node(m).shell->request(ha::Request::Kind::recover); });
   story.on("remote primary set", [](World& w, int) { set_remote_primary(w, true); });
   story.on("remote primary removed", [](World& w, int) { set_remote_primary(w, false); });

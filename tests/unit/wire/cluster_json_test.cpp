@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "wire/record_json.h"
+
 namespace pgdba::wire {
 namespace {
 
@@ -168,14 +170,24 @@ TEST(ClusterJson, our_keys_round_trip) {
   const model::PrimaryStarts starts{UINT64_MAX, {{"a.1", std::nullopt, 1, {}, Lsn{64}}, {"b.2", uint64_t{1} << 40, 3, Lsn{96}, Lsn{128}}}};
   EXPECT_EQ(value(parse_starts(format_starts(starts))), starts);
   EXPECT_FALSE(parse_starts(R"({"starts":[{"token":"a:1,b"}]})"));
+  const model::Status status{Lsn{7}, {}, {}, {9, {{"a", Lsn{5}}, {"b", Lsn{6}}}}};
+  EXPECT_EQ(value(parse_status(format_status(status))), status);
   TimelineRecord timeline{9, "a", "c0ffee", 0, {}};
   EXPECT_EQ(value(parse_timeline(format_timeline(timeline))), timeline);
   timeline.parent = 3;
   timeline.begins = Lsn{0x1'0000'0028};
   EXPECT_EQ(format_timeline(timeline), R"({"term":9,"node":"a","nonce":"c0ffee","parent":3,"begins":"1/28"})");
+  timeline.replaces_older_copy = timeline.lossless = true;
+  timeline.returns = {{Lsn{64}, "r/1"}, {Lsn{0x1'0000'0000}, "r/2"}};
   EXPECT_EQ(value(parse_timeline(format_timeline(timeline))), timeline);
+  for (const model::Position acknowledged : {model::Position{}, model::Position{9, 4, Lsn{80}}}) {
+    const model::ClusterRecord record{7, 9, "a", {"a", "b"}, {{4, timeline}}, acknowledged};
+    const model::ClusterRecord read = value(parse_cluster_record(format_cluster_record(record)));
+    EXPECT_EQ(read, record);
+    EXPECT_EQ(read.acknowledged.timeline, acknowledged.timeline);
+  }
   for (auto state : {Promise::State::active, Promise::State::withdrawn, Promise::State::consumed}) {
-    Promise promise{state, 9, "a", {8, 3, Lsn{0x1600000028}}, true, "r-1"};
+    Promise promise{state, 9, "a", {8, 3, Lsn{0x1600000028}}, true, "r-1", 4096};
     EXPECT_EQ(value(parse_promise(format_promise(promise))), promise);
     EXPECT_EQ(value(parse_promise(format_promise(promise))).position.timeline, 3u);
   }

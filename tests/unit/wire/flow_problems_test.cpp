@@ -15,7 +15,7 @@ namespace {
 // "a" is the primary, and "b" and "c" stream from it. Every answer passes through its JSON form.
 struct FlowProblems : ::testing::Test {
   std::map<std::string, NodeStatus> nodes;
-  std::map<std::string, DataFlow> flows;  // a member without an entry runs an older agent
+  std::map<std::string, DataFlow> flows;  // a member without an entry runs Patroni
   ClusterReport report;
 
   FlowProblems() {
@@ -36,7 +36,7 @@ struct FlowProblems : ::testing::Test {
     nodes["a"].primary = PrimaryXlog{Lsn{1000}};
   }
 
-  Sight status(bool all_expected = false) {
+  Sight status() {
     std::vector<AskedMember> asked;
     std::vector<MemberAnswers> answers;
     for (auto [name, node] : nodes) {
@@ -44,7 +44,7 @@ struct FlowProblems : ::testing::Test {
       asked.push_back({name, "http://" + name});
       answers.push_back({asked.back(), parse_status_answer(format_status_answer(node)).value(), report, {}, ""});
     }
-    return compose_sight(asked, answers, WallTime{}, all_expected);
+    return compose_sight(asked, answers, WallTime{});
   }
   std::string problems() {
     std::string out;
@@ -107,7 +107,6 @@ TEST_F(FlowProblems, a_removed_server_is_not_a_member) {
   model::Tags& tags = report.members.back().tags;
   tags.nosync = tags.nofailover = tags.noloadbalance = true;
   EXPECT_NE(status().find("c"), nullptr) << "an operator can set these tags";
-  EXPECT_EQ(status(true).find("c"), nullptr);
   tags.other[kRemovedTag] = "true";
   EXPECT_EQ(status().names(), (std::vector<std::string>{"a", "b"}));
   EXPECT_EQ(status().warnings.size(), 1U);

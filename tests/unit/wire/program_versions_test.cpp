@@ -26,8 +26,7 @@ struct DifferingVersions : ::testing::Test {
     status.name = name;
     status.dcs_last_seen = etcd_seen;
     status.pgdba.emplace().version = view.members[name].value.pgdba_version;
-    ClusterReport report = parse_cluster_answer(format_cluster_answer(make_cluster_report(view, "demo"))).value();
-    if (status.pgdba->version == kFirstVersion) report.versions = {};
+    const auto report = parse_cluster_answer(format_cluster_answer(make_cluster_report(view, "demo"))).value();
     return {{name, "http://" + name}, status, report, {}, ""};
   }
 
@@ -42,19 +41,14 @@ TEST_F(DifferingVersions, equal_versions_and_patroni_members_are_not_reported) {
   EXPECT_EQ(format_cluster_answer(make_cluster_report(view, "demo")).find("version"), std::string::npos);
 }
 
-TEST_F(DifferingVersions, a_pooler_without_a_version_is_of_the_first_version) {
-  view.poolers["b-6432"].value = parse_pooler(R"({"state":"open","term":1,"held":0,"in_flight":0})").value();
-  EXPECT_EQ(shown({answer("a", 1)}), "0.1.0 on pooler b-6432; 1.0.0 on a, b, pooler a-6432");
-}
-
-TEST_F(DifferingVersions, an_older_agent_does_not_hide_the_difference) {
-  view.members["a"].value.pgdba_version = kFirstVersion;
-  EXPECT_EQ(shown({answer("a", 2), answer("b", 1)}), "0.1.0 on a; 1.0.0 on b, pooler a-6432");
+TEST_F(DifferingVersions, members_and_poolers_are_grouped_by_version) {
+  view.members["a"].value.pgdba_version = "1.1.0";
+  EXPECT_EQ(shown({answer("a", 2), answer("b", 1)}), "1.0.0 on b, pooler a-6432; 1.1.0 on a");
 }
 
 TEST_F(DifferingVersions, the_report_of_a_member_that_has_lost_etcd_is_ignored) {
   const MemberAnswers current = answer("b", 100);
-  view.members["b"].value.pgdba_version = kFirstVersion;
+  view.members["b"].value.pgdba_version = "1.1.0";
   EXPECT_EQ(shown({answer("a", 1), current}), "");
   EXPECT_EQ(shown({current, answer("a", 1)}), "");
 }

@@ -10,6 +10,7 @@
 #include "deploy/server/sites/standby_site.h"
 #include "os/files.h"
 #include "wire/access_settings.h"
+#include "wire/strict_default.h"
 
 namespace pgdba::deploy {
 
@@ -92,10 +93,12 @@ Outcome<void> adopt(Context& context, const NodeFile& node, const os::Identity& 
 }
 
 // Not in bootstrap.dcs, which is ignored by a resumed create and for data that brings its own configuration.
-Outcome<void> store_tls_requirement(Context& context, const NodeFile& node, bool all_roles, BootTime deadline) {
-  wire::JsonValue patch;
-  patch.set(wire::kAccessKey, wire::JsonValue().set("require_tls", all_roles ? "all" : "superuser"));
-  return patch_dynamic_config(context, node, node.self.address, patch, deadline, "the TLS requirement");
+Outcome<void> store_defaults(Context& context, const NodeFile& node, bool require_tls, BootTime deadline) {
+  wire::JsonValue patch, access;
+  access.set("config_login", true);
+  if (require_tls || node.initial_config.is_null()) access.set("require_tls", "all");  // a second site inherits it
+  patch.set(wire::kAccessKey, access).set(wire::kStrictKey, wire::strict_default_section());
+  return patch_dynamic_config(context, node, node.self.address, patch, deadline, "the default settings");
 }
 
 Outcome<void> finish(Context& context, NodeFile& node, bool require_tls, BootTime deadline) {
@@ -108,9 +111,7 @@ Outcome<void> finish(Context& context, NodeFile& node, bool require_tls, BootTim
   context.progress.phase("etcd is reachable");
   if (auto wrote = wait_write(context, node, deadline, "a write through the pooler was acknowledged"); !wrote)
     return wrote;
-  if (require_tls || node.initial_config.is_null()) {  // a second site inherits the requirement
-    if (auto stored = store_tls_requirement(context, node, require_tls, deadline); !stored) return stored;
-  }
+  if (auto stored = store_defaults(context, node, require_tls, deadline); !stored) return stored;
   create_statements_extension(context, node);
   if (!node.data_dir.empty())
     context.progress.say("The adopted server keeps its settings. To review them: sudo pgdba cluster config tune");

@@ -4,6 +4,7 @@
 #include <pwd.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdlib>
 #include <iostream>
 
@@ -21,6 +22,7 @@
 #include "os/files.h"
 #include "os/packages.h"
 #include "pg/server/install.h"
+#include "wire/strict_default.h"
 
 namespace pgdba::deploy {
 
@@ -44,10 +46,6 @@ Result<Requirements> query_requirements(net::Loop& loop, const Token& token, con
   if (!authority) return tl::unexpected(authority.error());
   const Temporary file(*authority);
   if (!file.good()) return fail(Errc::denied, "could not write to /tmp");
-  if (!node.self.has_data()) {
-    const auto supported = net::run_blocking(loop, check_role_support(loop, token.address, file.path()), deadline);
-    if (!supported) return tl::unexpected(supported.error());
-  }
   const JoinRequest request{token.secret,  node.self.name,      node.self.address, {},
                             node.pg_major, installed_locales(), node.self.role};
   return net::run_blocking(loop, fetch_requirements(loop, token, file.path(), request, deadline), deadline);
@@ -58,7 +56,7 @@ Result<Requirements> query_requirements(net::Loop& loop, const Token& token, con
 Outcome<std::vector<ProposedSetting>> compare_with_cluster(Context& context, const NodeOptions& options,
                                                            const Token& token, NodeFile& node,
                                                            const os::Identity& user) {
-  if (auto good = check_source_address(context, node, token.address); !good) return tl::unexpected(good.error());
+  if (auto good = check_source_address(node, token.address); !good) return tl::unexpected(good.error());
   auto required = query_requirements(context.loop, token, node);
   if (const auto major = required ? std::nullopt : required_major_version(required.error())) {
     const auto installed =
@@ -72,15 +70,10 @@ Outcome<std::vector<ProposedSetting>> compare_with_cluster(Context& context, con
     node.pg_major = installed->major;
     required = query_requirements(context.loop, token, node);
   }
-  if (required) {
-    return check_requirements(context, node, user, *required, options.allow_collation_mismatch).and_then([&] {
-      return plan_downsizing(context.progress, node, *required);
-    });
-  }
-  if (!context.progress.dry_run() || required.error().code == Errc::denied)
-    return join_failure(token, node, required.error());
-  context.progress.warn("could not check versions, locales and routes: " + required.error().text);
-  return {};
+  if (!required) return join_failure(token, node, required.error());
+  return check_requirements(context, node, user, *required, options.allow_collation_mismatch).and_then([&] {
+    return plan_downsizing(context.progress, node, *required);
+  });
 }
 
 Outcome<Admitted> ask(Context& context, const Token& token, const NodeFile& node) {
@@ -174,13 +167,35 @@ Outcome<void> wait_counted_on(Context& context, const NodeFile& node, BootTime d
   });
 }
 
+// The leader applies the default as soon as two standbys stream. Another server may be down or still joining.
+Outcome<void> report_strict_default(Context& context, const NodeFile& node, BootTime deadline) {
+  const Target target = node_target(node);
+  Rest rest(context.loop, target.credentials, target.tls);
+  return wait_until(node, deadline, "strict mode", [&]() -> Result<void> {
+    const auto config = read_dynamic_config(context, node);
+    if (!config) return tl::unexpected(config.error());
+    const Sight status = client::observe(rest, target, 1s);
+    if (status.standby_cluster()) return {};
+    if (wire::parse_strict_default(*config).applied)
+      context.progress.phase("strict mode is on: the primary never commits without a standby");
+    if (wire::strict_suspension_note(*config).empty()) return {};
+    if (std::ranges::count_if(status.members, &MemberSight::in_sync) >= 2 && !status.pause)
+      return fail(Errc::unavailable, "the leader has not enabled it");
+    if (std::ranges::count_if(node.servers, &Server::has_data) == 2)
+      context.progress.say(
+          "With two data servers, the primary commits on one disk while the other is down. A third data server "
+          "enables strict mode, which prevents that.");
+    return {};
+  });
+}
+
 Done verify_joined(Context& context, const NodeFile& node, const os::Identity& owner, BootTime deadline) {
   if (!node.self.has_data()) return verify_services(context, node, owner, deadline);
   const os::ActAs act(owner);
   if (auto follows = wait_counted_on(context, node, deadline); !follows) return tl::unexpected(follows.error());
   const auto served = wait_write(context, node, deadline, "a write through this server's pooler was acknowledged");
   if (!served) return tl::unexpected(served.error());
-  return Exit::done;
+  return report_strict_default(context, node, deadline).map([] { return Exit::done; });
 }
 
 // The services run as `postgres`. Without PostgreSQL, no package has created that account.

@@ -11,6 +11,7 @@
 #include "deploy/server/servers.h"
 #include "wire/cluster_json.h"
 #include "wire/keys.h"
+#include "wire/strict_default.h"
 
 namespace pgdba::deploy {
 
@@ -127,6 +128,29 @@ bool only_looks(const Context& context, const Server& leaving, const NodeFile& n
   return true;
 }
 
+// Empty if the key does not exist.
+Result<std::string> read_cluster_key(net::Loop& loop, dcs::Store& store, const NodeFile& node, std::string_view name) {
+  const std::string key = wire::key_prefix("service", node.cluster).append(name);
+  const BootTime deadline = loop.after(3s);
+  const auto range = net::run_blocking(loop, store.range_prefix(key, dcs::Read::linearizable, deadline), deadline);
+  if (!range) return tl::unexpected(range.error());
+  const auto entry = std::ranges::find(range->kvs, key, &dcs::KeyValue::key);
+  return entry == range->kvs.end() ? std::string() : entry->value;
+}
+
+// `node` still lists the server that was removed. With two data servers, a restart of one must not stop writes.
+void report_strict_mode(Context& context, dcs::Store& store, const NodeFile& node, const Server& removed) {
+  if (!removed.has_data() || std::ranges::count_if(node.servers, &Server::has_data) != 3) return;
+  const auto ended = wait_until(node, context.loop.after(20s), "the leader", [&]() -> Result<void> {
+    const auto config = read_cluster_key(context.loop, store, node, wire::keys::config);
+    if (!config || wire::parse_strict_default(*config).applied) return fail(Errc::unavailable, "strict mode is on");
+    if (const std::string note = wire::strict_suspension_note(*config); !note.empty()) context.progress.say(note);
+    return {};
+  });
+  if (!ended)
+    context.progress.warn("the leader has not ended strict mode yet: sudo pgdba status --name " + node.cluster);
+}
+
 Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Identity& identity, const Server& self,
                          Duration timeout) {
   EtcdMembers etcd(context.loop, node);
@@ -148,20 +172,11 @@ Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Ident
   if (auto own = refuse_registered_copy(context, node, timeout); !own) return own;
   if (self.has_data()) context.progress.phase("PostgreSQL is stopped; another server is the leader");
   if (auto done = forget(context, etcd, **store, node, self, *places); !done) return done;
+  report_strict_mode(context, **store, node, self);
   if (auto done = stop_services(node, {"etcd"}, identity, 20s); !done) return tl::unexpected(as_failure(done.error()));
   if (auto done = remove_everything(node); !done) return tl::unexpected(as_failure(done.error()));
   context.progress.phase(fmt::format("{} has left {}", self.name, node.cluster));
   return {};
-}
-
-// Empty if the key does not exist.
-Result<std::string> read_cluster_key(net::Loop& loop, dcs::Store& store, const NodeFile& node, std::string_view name) {
-  const std::string key = wire::key_prefix("service", node.cluster).append(name);
-  const BootTime deadline = loop.after(3s);
-  const auto range = net::run_blocking(loop, store.range_prefix(key, dcs::Read::linearizable, deadline), deadline);
-  if (!range) return tl::unexpected(range.error());
-  const auto entry = std::ranges::find(range->kvs, key, &dcs::KeyValue::key);
-  return entry == range->kvs.end() ? std::string() : entry->value;
 }
 
 // A server with a new address does not respond at the recorded one, but still renews its member key and replicates.
@@ -223,6 +238,7 @@ Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& 
   if (auto done = wait_unregistered(context, **store, node, dead, timeout); !done) return done;
   if (auto done = forget(context, etcd, **store, node, dead, *places); !done) return done;
   context.progress.phase(fmt::format("{} was removed from {}", dead.name, node.cluster));
+  report_strict_mode(context, **store, node, dead);
   if (dead.has_data()) report_sync_set(context, **store, node, dead);
   return {};
 }

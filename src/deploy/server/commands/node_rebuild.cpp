@@ -49,7 +49,7 @@ Outcome<std::vector<std::string>> check_rebuild(Context& context, const NodeFile
                      "sudo pgdba node list --cluster " + node.cluster);
     if (state) reachable.push_back(server.name);
     if (!state || state->boolean("has_data", true))
-      with_data.push_back(server.name + (state ? " has etcd data" : " does not respond or runs an older pgdba"));
+      with_data.push_back(server.name + (state ? " has etcd data" : " does not respond"));
   }
   if (query_membership(context.loop, node))
     return give_up(Exit::refused, "etcd has a quorum, so its members are repaired automatically; nothing was changed",

@@ -14,6 +14,7 @@
 #include "deploy/server/setup/adopt.h"
 #include "net/http_client.h"
 #include "os/files.h"
+#include "wire/strict_default.h"
 
 namespace pgdba::deploy {
 
@@ -133,6 +134,9 @@ Outcome<std::string> node_recover(Context& context, const NodeOptions& options) 
   const os::ActAs act(*identity);
   if (auto leads = lead_alone(context, *node, context.loop.after(from_seconds(options.timeout_s))); !leads)
     return tl::unexpected(leads.error());
+  if (const std::string note = wire::strict_suspension_note(read_dynamic_config(context, *node).value_or(""));
+      !note.empty())
+    context.progress.say(note);
   if (auto done = os::remove_tree(recovery_mark(*node)); !done) return tl::unexpected(as_failure(done.error()));
   if (!node->self.authority) return std::string();
   auto line = join_line(context, *node, 2);

@@ -41,9 +41,13 @@ std::string own_etcd_member(const NodeFile& node) {
   return node.self.name + "=" + etcd_peer_url(node.self);
 }
 
+std::string etcd_wal_directory(const NodeFile& node) {
+  return node.in_state("etcd/member/wal");
+}
+
 bool has_etcd_wal(const NodeFile& node) {
   int error = 0;
-  const auto names = os::list_folder(node.in_state("etcd/member/wal"), &error);
+  const auto names = os::list_folder(etcd_wal_directory(node), &error);
   if (error != 0 && error != ENOENT && error != ENOTDIR) return true;  // unreadable data is not lost data
   return std::ranges::any_of(names, [](const std::string& name) { return name.ends_with(".wal"); });
 }

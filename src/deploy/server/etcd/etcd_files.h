@@ -11,6 +11,7 @@ namespace pgdba::deploy {
 std::string etcd_peer_url(const Server& server);
 // An `initial-cluster` value that lists only this server.
 std::string own_etcd_member(const NodeFile& node);
+std::string etcd_wal_directory(const NodeFile& node);
 // etcd uses its `initial-cluster` settings only while it has no WAL.
 bool has_etcd_wal(const NodeFile& node);
 

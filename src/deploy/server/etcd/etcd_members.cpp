@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/text.h"
 #include "deploy/server/servers.h"
 #include "net/http_client.h"
 #include "wire/etcd_json.h"
@@ -157,6 +158,25 @@ Task<Result<wire::JsonValue>> EtcdMembers::data_state(std::string address, BootT
   const std::vector<std::string> origin(1, https(address, kJoinPort));
   const auto answer = co_await post(origin, "/etcd-data", "{}", deadline);
   co_return answer.and_then(wire::parse_json_value);
+}
+
+Task<Result<wire::JsonValue>> EtcdMembers::log_summary(std::string address, uint64_t first, uint64_t last,
+                                                       BootTime deadline) {
+  const std::vector<std::string> origin(1, https(address, kJoinPort));
+  const std::string body = fmt::format(R"({{"first":{},"last":{}}})", first, last);
+  const auto answer = co_await post(origin, "/etcd-log", body, deadline);
+  co_return answer.and_then(wire::parse_json_value);
+}
+
+Task<Result<uint64_t>> EtcdMembers::commit_index(BootTime deadline) {
+  const auto quorum_read = co_await servers(deadline);
+  if (!quorum_read) co_return tl::unexpected(quorum_read.error());
+  const auto answer = co_await post(urls_, wire::etcd::kStatusPath, "{}", deadline);
+  const auto status = answer.and_then(wire::parse_json_value);
+  if (!status) co_return tl::unexpected(status.error());
+  const auto index = parse_int(status->text("raftIndex"));
+  if (!index) co_return fail(Errc::unavailable, "etcd did not report its commit index");
+  co_return static_cast<uint64_t>(*index);
 }
 
 Task<bool> EtcdMembers::healthy(std::string address, BootTime deadline) {

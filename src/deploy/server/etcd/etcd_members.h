@@ -54,6 +54,10 @@ class EtcdMembers {
   Task<Result<std::vector<Server>>> servers(BootTime deadline);
   // Asks the keeper, which responds even if etcd is down. The fields are `has_data`, `rebuilding` and `servers`.
   Task<Result<wire::JsonValue>> data_state(std::string address, BootTime deadline);
+  // Asks the keeper for EtcdLog::summary(). The keeper of 1.0.0 returns an error.
+  Task<Result<wire::JsonValue>> log_summary(std::string address, uint64_t first, uint64_t last, BootTime deadline);
+  // At least the index of every entry that was committed before the call. Requires a single endpoint.
+  Task<Result<uint64_t>> commit_index(BootTime deadline);
   // Does the member at this server answer, with a leader?
   Task<bool> healthy(std::string address, BootTime deadline);
   Task<EtcdProbe> probe(std::string peer_url, BootTime deadline);

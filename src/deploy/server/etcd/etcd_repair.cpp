@@ -101,6 +101,22 @@ bool EtcdRepair::runs_outside_cluster(const NodeFile& node, const Membership& cl
   return loop_.now() >= since + 2s;
 }
 
+Task<Result<bool>> EtcdRepair::needs_replacement(const NodeFile& node, const Membership& cluster, bool alone) {
+  if (runs_outside_cluster(node, cluster, alone)) co_return true;
+  const bool diverged = co_await divergence_.detect(node, cluster.members, EtcdDivergence::State::not_serving);
+  if (diverged) co_return true;
+  co_return co_await data_is_unusable(node);
+}
+
+// A diverged member can win an election, and then no entry is committed. While it restarts, the others elect a leader.
+Task<void> EtcdRepair::restart_if_diverged(const NodeFile& node, bool diverged) {
+  const std::vector<EtcdMember> unknown;
+  if (!diverged) diverged = co_await divergence_.detect(node, unknown, EtcdDivergence::State::no_quorum);
+  if (!diverged) co_return;
+  log::warning("keeper", "restarting the etcd member, so that the other members can elect a leader");
+  kill_etcd(node);
+}
+
 Task<Result<void>> EtcdRepair::remove_member(const NodeFile& node, const Membership& cluster) {
   if (const EtcdMember* member = cluster.member_of(node.self)) {
     EtcdMembers etcd(loop_, node, cluster.source);
@@ -115,6 +131,7 @@ Task<Result<void>> EtcdRepair::remove_member(const NodeFile& node, const Members
   joining_ = true;
   evidence_ = {};
   next_replacement_ = loop_.after(1h);
+  divergence_.suspend_until(next_replacement_);
   co_return Result<void>{};
 }
 
@@ -141,7 +158,10 @@ Task<Result<bool>> EtcdRepair::step(const NodeFile& node) {
   EtcdMembers etcd(loop_, node);
   const EtcdProbe own = co_await etcd.probe(etcd_peer_url(node.self), loop_.after(2s));
   const bool alone = own.members.size() == 1 && own.members.front().id == own.id;
-  if (own.has_leader && !alone) {
+  const bool serving = own.has_leader && !alone;
+  bool diverged = false;
+  if (serving) diverged = co_await divergence_.detect(node, own.members, EtcdDivergence::State::serving);
+  if (serving && !diverged) {
     evidence_ = {};
     next_replacement_ = {};
     const auto self = std::ranges::find(own.members, own.id, &EtcdMember::id);
@@ -152,6 +172,7 @@ Task<Result<bool>> EtcdRepair::step(const NodeFile& node) {
   if (!cluster || !cluster->lists(node.self)) {
     evidence_ = {};
     if (cluster || alone) co_return true;
+    co_await restart_if_diverged(node, diverged);
     co_await loop_.sleep_for(4s);  // etcd may be overloaded, and every query costs it a TLS handshake
     co_return tl::unexpected(cluster.error());
   }
@@ -161,8 +182,8 @@ Task<Result<bool>> EtcdRepair::step(const NodeFile& node) {
   if (joining_) {
     done = co_await add_member(node, *cluster);
   } else {
-    Result<bool> replace = runs_outside_cluster(node, *cluster, alone);
-    if (!*replace) replace = co_await data_is_unusable(node);
+    Result<bool> replace = diverged;
+    if (!diverged) replace = co_await needs_replacement(node, *cluster, alone);
     if (!replace || !*replace) co_return replace;
     done = co_await remove_member(node, *cluster);
   }

@@ -1,4 +1,4 @@
-// Replaces this server's etcd member when its data is lost or damaged.
+// Replaces this server's etcd member when its data is lost or damaged, or has diverged from the cluster's.
 //
 // Invariant: the member is removed, and its data moved aside, only after a quorum read through another server has
 // listed this server. A member that is stopped, or that would also fail with new data, is not replaced. No state is
@@ -8,6 +8,7 @@
 #include <optional>
 #include <string>
 
+#include "deploy/server/etcd/etcd_divergence.h"
 #include "deploy/server/etcd/membership.h"
 
 namespace pgdba::deploy {
@@ -28,6 +29,8 @@ class EtcdRepair {
   };
 
   Task<Result<bool>> step(const NodeFile& node);
+  Task<void> restart_if_diverged(const NodeFile& node, bool diverged);
+  Task<Result<bool>> needs_replacement(const NodeFile& node, const Membership& cluster, bool alone);
   Task<Result<bool>> data_is_unusable(const NodeFile& node);
   bool runs_outside_cluster(const NodeFile& node, const Membership& cluster, bool alone);
   Task<Result<void>> remove_member(const NodeFile& node, const Membership& cluster);
@@ -35,6 +38,7 @@ class EtcdRepair {
 
   net::Loop& loop_;
   Evidence evidence_;
+  EtcdDivergence divergence_{loop_};
   bool joining_ = false;
   BootTime next_replacement_{};  // if new data fails too, its copies must not fill the disk
   std::string problem_;

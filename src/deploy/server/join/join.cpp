@@ -210,27 +210,7 @@ Task<Result<Requirements>> fetch_requirements(net::Loop& loop, Token token, std:
   auto answer = co_await exchange(loop, token.address, std::move(tls), post("/requirements", request), deadline);
   if (!answer) co_return tl::unexpected(answer.error());
   if (answer->status == 200) co_return parse_requirements(answer->body);
-  if (answer->status != 404) co_return refusal(token.address, *answer);
-  Requirements unknown;
-  unknown.unchecked.push_back(fmt::format(
-      "the etcd version, collation versions and the routes to other servers: {} runs an older version of pgdba",
-      token.address));
-  co_return unknown;
-}
-
-Task<Result<void>> check_role_support(net::Loop& loop, std::string address, std::string ca_file) {
-  net::TlsClientOptions tls;
-  tls.ca_file = std::move(ca_file);
-  net::Request request;
-  request.target = "/roles";
-  const auto answer = co_await exchange(loop, address, std::move(tls), std::move(request), loop.after(3s));
-  if (!answer)
-    co_return fail(Errc::unavailable,
-                   fmt::format("could not check that {} supports --role ({}): start or remove that server first",
-                               address, answer.error().text));
-  if (answer->status == 200) co_return Result<void>();
-  co_return fail(Errc::denied,
-                 fmt::format("{} runs an older pgdba that does not support --role: update all servers first", address));
+  co_return refusal(token.address, *answer);
 }
 
 Task<Result<JsonValue>> post_to_keeper(net::Loop& loop, std::string address, std::string ca_file, const char* path,

@@ -2,11 +2,11 @@
 // identifies.
 //
 //   GET  /authority   the authority's certificate, which the new server compares with the token's fingerprint
-//   POST /requirements  a JoinRequest without a key; 200 with Requirements, or a refusal. 404 from an older keeper
+//   POST /requirements  a JoinRequest without a key; 200 with Requirements, or a refusal
 //   POST /join        a JoinRequest; 200 with an Admission, or a refusal with its reason
 //   POST /renew       a JoinRequest without a secret, by a server that shows its certificate; 200 with a new one for
 //   its key
-//   GET  /roles       200 if the keeper supports witnesses and pooler hosts
+//   GET  /roles       200; shows that the keeper runs
 //   POST /pooler/…    see pooler_hosts.h
 //   POST /site        see sites/site_offer.h
 #pragma once
@@ -35,6 +35,9 @@ struct JoinRequest {
 };
 
 // The cluster's properties that a server checks before it joins.
+// The beginning of an entry in Requirements::unchecked.
+inline constexpr const char* kUncheckedCollations = "collation versions: ";
+
 struct Requirements {
   std::vector<std::string> addresses;  // of the other servers
   std::string etcd_version;            // major.minor; empty: unknown, or the server will not run etcd
@@ -42,7 +45,7 @@ struct Requirements {
   std::vector<std::string> unchecked;  // "subject: reason"
   wire::JsonValue settings = {};       // those that decide whether PostgreSQL can start; null: unknown
   wire::JsonValue computed = {};       // the parameters that pgdba sized and may lower
-  std::string architecture = {};       // of the data servers; empty: unknown
+  std::string architecture = {};       // of the data servers; empty for a server without data
 };
 
 struct Admission {
@@ -78,8 +81,6 @@ Task<Result<Admission>> ask_to_join(net::Loop& loop, Token token, std::string ca
 Task<Result<Requirements>> fetch_requirements(net::Loop& loop, Token token, std::string ca_file, JoinRequest request,
                                               BootTime deadline);
 
-// Fails unless the keeper at `address` responds and supports witnesses and pooler hosts.
-Task<Result<void>> check_role_support(net::Loop& loop, std::string address, std::string ca_file);
 // A request without a client certificate. denied: the keeper refused it.
 Task<Result<wire::JsonValue>> post_to_keeper(net::Loop& loop, std::string address, std::string ca_file,
                                              const char* path, const JoinRequest& request);

@@ -43,8 +43,10 @@ Outcome<void> compare_etcd_version(const Progress& progress, const NodeFile& nod
   if (!cluster) return {};
   const std::string version = etcd_version_of(node.etcd_program);
   const auto own = major_and_minor(version);
-  if (!own) progress.warn(fmt::format("could not check the etcd version: {} did not report it", node.etcd_program));
-  if (!own || own == cluster) return {};
+  if (!own)
+    return refuse_unchecked(fmt::format("the etcd version: {} did not report it", node.etcd_program),
+                            fmt::format("install etcd {} on this server, then rerun the command", required));
+  if (own == cluster) return {};
   const std::string text =
       fmt::format("{} is etcd {}, but cluster {} runs etcd {}", node.etcd_program, version, node.cluster, required);
   if (*own != std::pair(cluster->first, cluster->second + 1))
@@ -54,8 +56,8 @@ Outcome<void> compare_etcd_version(const Progress& progress, const NodeFile& nod
   return {};
 }
 
-std::vector<std::string> collation_mismatches(const Progress& progress, const NodeFile& node, const os::Identity& user,
-                                              const std::vector<Collation>& used) {
+Result<std::vector<std::string>> collation_mismatches(const NodeFile& node, const os::Identity& user,
+                                                      const std::vector<Collation>& used) {
   std::vector<std::string> out, icu_locales;
   const auto add = [&](const Collation& collation, const std::string& own) {
     out.push_back(fmt::format("{} collation {} has version {} in cluster {}, but {} on this server",
@@ -71,10 +73,7 @@ std::vector<std::string> collation_mismatches(const Progress& progress, const No
   }
   if (icu_locales.empty()) return out;
   const auto versions = icu_versions(node.bin_dir, icu_locales, user);
-  if (!versions) {
-    progress.warn("could not check ICU collation versions: " + versions.error().text);
-    return out;
-  }
+  if (!versions) return tl::unexpected(versions.error());
   auto own = versions->begin();
   for (const Collation& collation : used) {
     if (!collation.icu) continue;
@@ -84,10 +83,34 @@ std::vector<std::string> collation_mismatches(const Progress& progress, const No
   return out;
 }
 
+// An operator who accepts different versions also accepts unknown ones.
+Outcome<void> compare_collations(const Progress& progress, const NodeFile& node, const os::Identity& user,
+                                 const Requirements& required, bool allow_mismatch) {
+  const std::string alternative =
+      "   or, if you will rebuild the indexes: the same command with --allow-collation-mismatch";
+  std::vector<std::string> unchecked = required.unchecked;
+  const auto mismatches = collation_mismatches(node, user, required.collations);
+  if (!mismatches) unchecked.push_back("ICU collation versions: " + mismatches.error().text);
+  if (!unchecked.empty() && !allow_mismatch)
+    return refuse_unchecked(join(unchecked, "; "), "fix the cause, then rerun the command" + alternative);
+  for (const std::string& text : unchecked) progress.warn("could not check " + text);
+  if (!mismatches || mismatches->empty()) return {};
+  const std::string text = join(*mismatches, "; ") + ": text indexes can return wrong results on this server";
+  if (!allow_mismatch)
+    return give_up(Exit::refused, text + ". Nothing was changed",
+                   "install the operating system release and PostgreSQL build of the other servers" + alternative);
+  progress.warn(text);
+  return {};
+}
+
 }  // namespace
 
+tl::unexpected<Failure> refuse_unchecked(const std::string& what, std::string next) {
+  return give_up(Exit::refused, fmt::format("could not check {}. Nothing was changed", what), std::move(next));
+}
+
 Outcome<void> compare_architecture(const std::string& own, const std::string& required) {
-  if (required.empty() || own == required) return {};
+  if (own == required) return {};
   return give_up(Exit::refused,
                  fmt::format("this server has the architecture {}, but the cluster's data servers have {}, and "
                              "PostgreSQL cannot replicate between architectures. Nothing was changed",
@@ -95,10 +118,12 @@ Outcome<void> compare_architecture(const std::string& own, const std::string& re
                  fmt::format("run the command on a server with the architecture {}", required));
 }
 
-Outcome<void> check_source_address(const Context& context, const NodeFile& node, const std::string& destination) {
+Outcome<void> check_source_address(const NodeFile& node, const std::string& destination) {
   const auto source = source_address_for(destination);
-  if (!source) context.progress.warn("could not check the route to " + source.error().text);
-  if (!source || *source == node.self.address) return {};
+  if (!source)
+    return refuse_unchecked("the route to " + source.error().text,
+                            fmt::format("ip route get {}   then add a route, and rerun the command", destination));
+  if (*source == node.self.address) return {};
   return give_up(
       Exit::refused,
       fmt::format("the route to {} has the source address {}, not {}, so the other servers would reject "
@@ -110,26 +135,20 @@ Outcome<void> check_source_address(const Context& context, const NodeFile& node,
 
 Outcome<void> check_requirements(const Context& context, const NodeFile& node, const os::Identity& user,
                                  const Requirements& required, bool allow_collation_mismatch) {
-  for (const std::string& text : required.unchecked) context.progress.warn("could not check " + text);
+  for (const std::string& text : required.unchecked) {
+    if (text.starts_with(kUncheckedCollations)) continue;
+    return refuse_unchecked(text,
+                            "sudo pgdba status   on the server that issued the token; rerun the command when that "
+                            "server is healthy, or use a token of another one");
+  }
   if (node.self.has_data()) {
-    if (required.architecture.empty())
-      context.progress.warn(
-          "could not check the processor architecture: the token's server runs an older version of pgdba");
     if (auto same = compare_architecture(machine_architecture(), required.architecture); !same) return same;
   }
   for (const std::string& address : required.addresses) {
-    if (auto good = check_source_address(context, node, address); !good) return good;
+    if (auto good = check_source_address(node, address); !good) return good;
   }
   if (auto good = compare_etcd_version(context.progress, node, required.etcd_version); !good) return good;
-  const auto mismatches = collation_mismatches(context.progress, node, user, required.collations);
-  if (mismatches.empty()) return {};
-  const std::string text = join(mismatches, "; ") + ": text indexes can return wrong results on this server";
-  if (!allow_collation_mismatch)
-    return give_up(Exit::refused, text + ". Nothing was changed",
-                   "install the operating system release and PostgreSQL build of the other servers   or, if you will "
-                   "rebuild the indexes: the same command with --allow-collation-mismatch");
-  context.progress.warn(text);
-  return {};
+  return compare_collations(context.progress, node, user, required, allow_collation_mismatch);
 }
 
 }  // namespace pgdba::deploy

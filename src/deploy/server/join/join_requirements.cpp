@@ -10,6 +10,7 @@
 #include "deploy/server/node_common.h"
 #include "net/http_client.h"
 #include "net/log.h"
+#include "net/port.h"
 #include "os/files.h"
 #include "wire/tuning_record.h"
 
@@ -17,7 +18,8 @@ namespace pgdba::deploy {
 
 namespace {
 
-// The cluster version is the lowest major.minor of the members. etcd reports 3.0 until it has determined it.
+// The cluster version is the lowest major.minor of the members. A new cluster has not determined it yet, and has the
+// version of its first member.
 Task<Result<std::string>> etcd_cluster_version(net::Loop& loop, const NodeFile& node) {
   net::TlsClientOptions options;
   options.ca_file = node.authority_certificate();
@@ -35,8 +37,10 @@ Task<Result<std::string>> etcd_cluster_version(net::Loop& loop, const NodeFile& 
     request.target = "/version";
     const auto response = co_await connection.request(std::move(request), deadline);
     if (!response) continue;
-    const std::string version = wire::parse_json_value(response->body).value_or(wire::JsonValue()).text("etcdcluster");
-    if (version.find('.') != std::string::npos && version != "3.0.0") co_return version.substr(0, version.rfind('.'));
+    const wire::JsonValue reported = wire::parse_json_value(response->body).value_or(wire::JsonValue());
+    std::string version = reported.text("etcdcluster");
+    if (version == "not_decided" || version == "3.0.0") version = reported.text("etcdserver");
+    if (version.find('.') != std::string::npos) co_return version.substr(0, version.rfind('.'));
   }
   co_return fail(Errc::unavailable, "no etcd member reported the cluster version");
 }
@@ -49,7 +53,7 @@ Task<Result<void>> add_collations(net::Loop& loop, const NodeFile& node, const J
   if (request.locales.empty()) out.unchecked.emplace_back("locales: `locale -a` failed on this server");
   std::vector<std::string> locales = in_use.value_or(std::vector<std::string>());
   const UsedCollations used = co_await collations_in_use(loop, node, deadline);
-  for (const std::string& error : used.errors) out.unchecked.push_back("collation versions: " + error);
+  for (const std::string& error : used.errors) out.unchecked.push_back(kUncheckedCollations + error);
   for (const Collation& collation : used.collations) {
     out.collations.push_back(collation);
     if (!collation.icu && std::ranges::count(locales, collation.locale) == 0) locales.push_back(collation.locale);
@@ -67,7 +71,7 @@ Task<Result<void>> add_settings(net::Loop& loop, const NodeFile& node, Requireme
   const BootTime deadline = loop.after(5s);
   const client::Target cluster = node_target(node);
   client::Rest rest(loop, cluster.credentials, cluster.tls);
-  const client::Call call{https(node.self.address, kRestPort) + "/config"};
+  const client::Call call{.url = https(node.self.address, kRestPort) + "/config", .login = true};
   const auto response = co_await rest.send(call, deadline);
   if (!response) co_return tl::unexpected(response.error());
   if (response->status != 200) co_return fail(Errc::unavailable, client::message_of(*response));
@@ -88,12 +92,14 @@ Task<Result<void>> add_settings(net::Loop& loop, const NodeFile& node, Requireme
   co_return Result<void>();
 }
 
-// An older server would take a witness for a data server, and would not serve a pooler host.
-Task<Result<void>> check_servers_support_roles(net::Loop& loop, const NodeFile& node, const std::string& joining) {
+// etcd refuses a new member while it cannot reach one of the others.
+Task<Result<void>> check_etcd_members_respond(net::Loop& loop, const NodeFile& node, const std::string& joining) {
   for (const Server& server : node.servers) {
-    if (!server.has_data() || server.name == node.self.name || server.name == joining) continue;
-    auto supported = co_await check_role_support(loop, server.address, node.authority_certificate());
-    if (!supported) co_return supported;
+    if (!server.etcd || server.name == joining) continue;
+    const bool responds = co_await net::port_is_open(loop, server.address, kEtcdPort, loop.after(3s));
+    if (!responds)
+      co_return fail(Errc::unavailable,
+                     fmt::format("etcd on {} does not respond: start or remove that server first", server.name));
   }
   co_return Result<void>();
 }
@@ -109,17 +115,18 @@ Task<Result<Requirements>> requirements_for(net::Loop& loop, const NodeFile& nod
     out.addresses.push_back(server.address);
     if (server.etcd) ++etcd_members;
   }
-  Result<void> compatible;
   if (request.role == Role::data) {
     out.architecture = machine_architecture();
-    compatible = co_await add_collations(loop, node, request, out);
+    const auto compatible = co_await add_collations(loop, node, request, out);
+    if (!compatible) co_return tl::unexpected(compatible.error());
     const auto added = co_await add_settings(loop, node, out);
     if (!added) out.unchecked.push_back("memory settings and preloaded libraries: " + added.error().text);
-  } else {
-    compatible = co_await check_servers_support_roles(loop, node, request.name);
   }
-  if (!compatible) co_return tl::unexpected(compatible.error());
   if (etcd_members < kMostEtcd && request.role != Role::pooler) {
+    if (request.role == Role::witness) {
+      const auto complete = co_await check_etcd_members_respond(loop, node, request.name);
+      if (!complete) co_return tl::unexpected(complete.error());
+    }
     const auto version = co_await etcd_cluster_version(loop, node);
     if (!version) out.unchecked.push_back("the etcd version: " + version.error().text);
     out.etcd_version = version.value_or("");

@@ -39,7 +39,7 @@ struct IssuedToken {
 
 inline constexpr std::chrono::hours kTokenLives{1};
 
-// The role is a prefix of the hash, so an older keeper, which would ignore a separate field, rejects the token.
+// The role is a prefix of the hash, so a token is valid for one role only.
 std::string token_hash(const Secret& secret, Role role);
 
 std::string format_issued(const std::vector<IssuedToken>& tokens);

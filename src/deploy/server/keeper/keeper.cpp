@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <csignal>
 
+#include "deploy/server/etcd/etcd_divergence.h"
 #include "deploy/server/etcd/etcd_files.h"
 #include "deploy/server/etcd/etcd_leader.h"
 #include "deploy/server/etcd/etcd_repair.h"
@@ -125,12 +126,10 @@ Task<Result<Admission>> Keeper::admit(JoinRequest request) {
   if (auto problem = problem_with_address(request.address)) co_return fail(Errc::invalid, "the address " + *problem);
   if (auto good = validate_token(node_, request, loop_.wall_now()); !good) co_return tl::unexpected(good.error());
   if (auto same = check_major_version(node_, request); !same) co_return tl::unexpected(same.error());
-  // A server may be needed most while this one's PostgreSQL is down.
-  auto locales = co_await locales_in_use(loop_, node_, loop_.after(3s));
-  if (!locales) {
-    log::warning("keeper", "could not check the locales of {}: {}", request.name, locales.error().text);
-  } else if (auto good = check_locales(*locales, request.locales); !good && request.role == Role::data) {
-    co_return tl::unexpected(good.error());
+  if (request.role == Role::data) {
+    auto locales = co_await locales_in_use(loop_, node_, loop_.after(10s));
+    if (!locales) co_return fail(Errc::unavailable, "could not check the locales: " + locales.error().text);
+    if (auto good = check_locales(*locales, request.locales); !good) co_return tl::unexpected(good.error());
   }
   auto authority = read_authority(node_);
   if (!authority) co_return tl::unexpected(authority.error());
@@ -185,6 +184,8 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
     state.set("has_data", has_etcd_wal(node_)).set("rebuilding", etcd_rebuild_running(node_));
     co_return answer_json(200, wire::format_json_value(state));
   }
+  if (request.method == "POST" && request.path() == "/etcd-log" && peer.certificate_verified)
+    co_return answer_json(200, wire::format_json_value(answer_etcd_log(node_, request.body)));
   if (request.method == "GET" && request.path() == "/roles") co_return answer_json(200, "{}");
   wire::JsonValue error;
   if (request.method == "POST" && request.path() == wire::kRotationPath) {

@@ -52,7 +52,6 @@ Task<Result<wire::JsonValue>> PasswordClient::call(std::string address, wire::Js
   const auto http = http_;
   const auto response = co_await http->request(std::move(*url), std::move(request), loop_.after(timeout));
   if (!response) co_return tl::unexpected(response.error());
-  if (response->status == 404) co_return fail(Errc::not_found, "it runs an older pgdba");
   wire::JsonValue value = wire::parse_json_value(response->body).value_or(wire::JsonValue());
   if (response->status != 200) co_return fail(Errc::denied, value.text("error", "invalid response"));
   co_return value;

@@ -17,7 +17,6 @@ namespace pgdba::deploy {
 class PasswordClient {
  public:
   PasswordClient(net::Loop& loop, const NodeFile& node) : loop_(loop), node_(node) {}
-  // not_found: the keeper runs an older version.
   Task<Result<wire::JsonValue>> call(std::string address, wire::JsonValue message, Duration timeout);
 
  private:

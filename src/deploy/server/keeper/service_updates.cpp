@@ -15,16 +15,13 @@ namespace pgdba::deploy {
 
 namespace {
 
-HostServices host_services(const NodeFile& node, const os::Identity& owner) {
+HostServices host_services(const NodeFile& node) {
   const std::string& name = node.self.name;
-  HostServices host{{}, owner, fmt::format("sudo systemctl restart pgdba-{}-pooler", node.cluster)};
+  HostServices host;
   for (const Service& service : services(node)) {
     if (service.argv.front() == "self") host.services.push_back({name, service.argv});
   }
-  if (has_systemd()) return host;
-  host.restart_pooler =
-      fmt::format("sudo pgdba stop --name {0} pooler && sudo pgdba start --name {0} pooler", node.cluster);
-  host.add_supervisor(name, node.supervised(), node.in_state("log/supervisor.log"));
+  if (!has_systemd()) host.add_supervisor(name, node.supervised(), node.in_state("log/supervisor.log"));
   return host;
 }
 
@@ -87,7 +84,7 @@ void enable_keeper_restart() {
 
 Task<net::Response> answer_programs(net::Loop& loop, NodeFile node, const net::Request& request,
                                     const net::PeerAddress& peer) {
-  const HostServices host = host_services(node, os::current_identity());
+  const HostServices host = host_services(node);
   net::Response response;
   response.headers.emplace_back("Content-Type", "application/json");
   std::string message = "restarted";
@@ -146,10 +143,10 @@ ProgramSurvey ServerDeployment::survey_services(net::Loop& loop, const Sight& st
   survey_keepers(loop, node_, hosts, timeout, survey);
   if (!direct) return survey;
   const os::ActAs inspecting(*user);
-  const HostServices host = host_services(node_, *user);
+  const HostServices host = host_services(node_);
   for (const wire::ProgramState& state : host.inspect()) {
-    const auto restart = [host, state] {
-      const os::ActAs restarting(host.owner);
+    const auto restart = [host, state, user] {
+      const os::ActAs restarting(*user);
       return host.restart(state.host, state.program);
     };
     survey.entries.push_back({state, restart});

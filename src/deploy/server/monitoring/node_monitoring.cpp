@@ -67,7 +67,7 @@ std::string scrape_problem(const ScrapeTarget& target, const Result<net::Respons
   if (foreign && target.job == "postgres")
     return "another program uses the port: sudo systemctl disable --now prometheus-postgres-exporter";
   if (foreign) return "another program uses the port";
-  if (closed) return "connection refused; a service is stopped, or the keeper runs an older version";
+  if (closed) return "connection refused; a service is stopped";
   if (!response) return error;
   if (response->status != 200) return client::message_of(*response);
   if (target.job == "postgres" && !exporter_is_connected(response->body))

@@ -9,6 +9,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "deploy/common/programs.h"
+#include "deploy/server/join/join_checks.h"
 #include "deploy/server/node_common.h"
 #include "os/files.h"
 
@@ -57,15 +58,13 @@ bool library_exists(const std::string& name, const std::string& search_path, con
   });
 }
 
-Outcome<void> check_preloaded_libraries(const Progress& progress, const NodeFile& node,
-                                        const wire::JsonValue& settings) {
+Outcome<void> check_preloaded_libraries(const NodeFile& node, const wire::JsonValue& settings) {
   std::vector<std::string> missing = library_names(settings.text(kPreloadSetting));
   if (missing.empty()) return {};
   const std::string libdir = library_directory(node);
-  if (libdir.empty()) {
-    progress.warn("could not check shared_preload_libraries: PostgreSQL's library directory was not found");
-    return {};
-  }
+  if (libdir.empty())
+    return refuse_unchecked("shared_preload_libraries: PostgreSQL's library directory was not found",
+                            fmt::format("install pg_config in {}, then rerun the command", node.bin_dir));
   std::erase_if(missing, [&](const std::string& name) {
     return library_exists(name, settings.text("dynamic_library_path"), libdir);
   });
@@ -110,11 +109,13 @@ void create_statements_extension(Context& context, const NodeFile& node) {
 Outcome<std::vector<ProposedSetting>> plan_downsizing(const Progress& progress, const NodeFile& node,
                                                       const Requirements& required) {
   if (required.settings.is_null()) return {};
-  if (auto found = check_preloaded_libraries(progress, node, required.settings); !found)
-    return tl::unexpected(found.error());
+  if (auto found = check_preloaded_libraries(node, required.settings); !found) return tl::unexpected(found.error());
   const Resources resources = server_resources(node);
   const std::string buffers = required.settings.text("shared_buffers");
-  if (resources.memory > 0 && buffers != required.computed.text("shared_buffers") &&
+  if (resources.memory <= 0)
+    return refuse_unchecked("shared_buffers: the memory size of this server is unknown",
+                            "make /proc/meminfo readable, then rerun the command");
+  if (buffers != required.computed.text("shared_buffers") &&
       parse_bytes(buffers, 8192).value_or(0) > resources.memory / 4 * 3) {
     return give_up(
         Exit::refused,

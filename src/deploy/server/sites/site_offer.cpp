@@ -30,18 +30,6 @@ Task<Result<JsonValue>> call_site_agent(net::Loop& loop, const NodeFile& node, c
   co_return wire::parse_json_value(response->body);
 }
 
-// An older agent would ignore the promotion of the other site.
-Task<Result<void>> check_site_support(net::Loop& loop, const NodeFile& node, const Server& server) {
-  const client::Call call{https(server.address, kRestPort) + wire::kSitePath};
-  const auto report = co_await call_site_agent(loop, node, call);
-  if (!report && report.error().code != Errc::invalid)
-    co_return fail(Errc::unavailable, fmt::format("could not reach {} ({}): start or remove that server first",
-                                                  server.name, report.error().text));
-  if (!report || (*report)["wal"].is_null())
-    co_return fail(Errc::denied, server.name + " runs an older pgdba: update all servers first");
-  co_return Result<void>();
-}
-
 // Backups, archiving and declared slots belong to one site.
 JsonValue second_site_config(const JsonValue& config, const model::SiteConfig& site) {
   JsonValue removal, postgresql, parameters;
@@ -125,12 +113,7 @@ JsonValue slot_limit_patch(const JsonValue& config, const std::string& directory
 }
 
 Task<Result<JsonValue>> linkable_config(net::Loop& loop, NodeFile node, std::string link) {
-  for (const Server& server : node.servers) {
-    if (!server.has_data()) continue;
-    const auto supported = co_await check_site_support(loop, node, server);
-    if (!supported) co_return tl::unexpected(supported.error());
-  }
-  const client::Call call{https(node.self.address, kRestPort) + "/config"};
+  const client::Call call{.url = https(node.self.address, kRestPort) + "/config", .login = true};
   auto config = co_await call_site_agent(loop, node, call);
   if (!config) co_return config;
   if (const auto site = wire::site_config_of(*config); site && site->link != link)

@@ -15,6 +15,7 @@ from harness.pooler import BIN, Pooler, console, open_folder, running_postgres
 from harness.waiting import wait_until
 
 from ..arguments import TRACKING_VALUES
+from ..testbed import PRIMARY_STARTS
 from . import schema
 from .client import Client
 from .cuts import CRASH, SECONDS, Cut, CutSequence, counts_for
@@ -22,7 +23,7 @@ from .generator import CONFIGURATIONS
 from .oracle import Oracle, Violation, check_reads_are_retried
 
 SERVER_SETTINGS = ("max_connections=300", "shared_buffers=64MB", "max_worker_processes=0", "jit=off", "max_wal_size=64MB", "autovacuum=off",
-                   "pgdba.starts=1:3")  # without it, the pooler resolves no commit
+                   PRIMARY_STARTS)  # without it, the pooler resolves no commit
 KEYS_PER_RUN = 50
 CASES_PER_VACUUM = 200
 RECOVERY_OUTCOMES = ("committed", "retried", "replayed", "restored", "aborted", "unknown", "disconnected")

@@ -87,6 +87,7 @@ TEST(QuorumElectionPart, ConsumesAQuorumOfCurrentPromisesOfWhichNoneIsAhead) {
   ElectionCandidate it;
   Voter voter(it.etcd, it.server, it.eligibility);
   QuorumElection election(it.etcd, it.server, it.watch, voter, it.request, it.acquisition);
+  it.etcd.observe(it.step());
   it.keys.leader.reset();
   it.renew(it.lock);
   voter.begin_freeze(it.step(), "no leader");
@@ -111,6 +112,36 @@ TEST(QuorumElectionPart, ConsumesAQuorumOfCurrentPromisesOfWhichNoneIsAhead) {
     EXPECT_EQ(it.compared(KeyKind::promise, name), key.mod);
     EXPECT_EQ(it.written<model::Promise>(KeyKind::promise, name).value().state, model::Promise::State::consumed);
   }
+}
+
+// Whether "b" takes over at once, if "c" has promised the same position and `change` was applied.
+bool wins_a_tie(void (*change)(Scene&)) {
+  ElectionCandidate it;
+  Voter voter(it.etcd, it.server, it.eligibility);
+  QuorumElection election(it.etcd, it.server, it.watch, voter, it.request, it.acquisition);
+  it.etcd.observe(it.step());
+  it.keys.leader.reset();
+  it.renew(it.lock);
+  voter.begin_freeze(it.step(), "no leader");
+  it.keys.promises["b"] = it.keys.promises["c"] = {
+      model::Promise{model::Promise::State::active, 1, "a", {1, 1, Lsn{1000}}, true, "run"}, 70, 70, 0};
+  change(it);
+  election.take_over(it.step(), it.keys.promises.at("b"));
+  return it.written<std::string>(KeyKind::leader) == "b";
+}
+
+TEST(QuorumElectionPart, PrefersTheSmallerReplayBacklogAmongEquals) {
+  EXPECT_TRUE(wins_a_tie([](Scene&) {}));
+  EXPECT_FALSE(wins_a_tie([](Scene& it) { it.keys.promises["b"].value.backlog = 500; }));
+  EXPECT_TRUE(wins_a_tie([](Scene& it) {
+    it.keys.promises["b"].value.backlog = 500;
+    it.self.tags.failover_priority = 2;
+  }));
+}
+
+TEST(QuorumElectionPart, DoesNotCountOnAVoterThatHadMoreWal) {
+  EXPECT_TRUE(wins_a_tie([](Scene& it) { it.keys.status.emplace().value.positions = {1, {{"c", Lsn{1000}}}}; }));
+  EXPECT_FALSE(wins_a_tie([](Scene& it) { it.keys.status.emplace().value.positions = {1, {{"c", Lsn{1001}}}}; }));
 }
 
 TEST(AsyncElectionPart, WaitsForTtlAfterTheKeyWasLastSeen) {

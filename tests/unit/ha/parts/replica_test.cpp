@@ -1,8 +1,11 @@
 #include <gtest/gtest.h>
 
+#include <optional>
+
 #include "base/lsn.h"
 #include "base/time.h"
 #include "ha/action.h"
+#include "ha/etcd/disk_record.h"
 #include "ha/etcd/etcd_tracker.h"
 #include "ha/lock/leader_lock.h"
 #include "ha/member/local_server.h"
@@ -59,7 +62,8 @@ TEST(RejoinPart, ReplacesDataOnlyIfEveryConditionHolds) {
 
 TEST(DivergencePart, FindsNothingOnlyForAnAncestorOfTheLeader) {
   ComparedReplica it;
-  Divergence divergence(it.etcd, it.history, it.replacement, it.remote);
+  const DiskRecord disk(std::nullopt);
+  Divergence divergence(it.etcd, disk, it.history, it.replacement, it.remote);
   it.keys.term->value = {2, "a", "b", "failover", 2};
   it.etcd.observe(it.step());
   EXPECT_EQ(divergence.find(it.step()).remedy, Divergence::Remedy::unknown);
@@ -70,11 +74,35 @@ TEST(DivergencePart, FindsNothingOnlyForAnAncestorOfTheLeader) {
   EXPECT_EQ(divergence.find(it.step()).remedy, Divergence::Remedy::none);
   it.view.upstream->ends[1] = Lsn{999};
   EXPECT_EQ(divergence.find(it.step()).remedy, Divergence::Remedy::rewind);
+  it.keys.timelines[2].value = {.term = 2, .node = "a", .nonce = "m", .parent = 1, .replaces_older_copy = true};
+  EXPECT_EQ(divergence.find(it.step()).remedy, Divergence::Remedy::keep);  // R8
 
   // Positions on another timeline with the same number prove nothing (R1).
   it.view.upstream->ends[1] = Lsn{1000};
   it.pg.timeline_nonces[1] = "other";
   EXPECT_EQ(divergence.find(it.step()).remedy, Divergence::Remedy::clone);
+}
+
+TEST(DivergencePart, KeepsAcknowledgedWalUnlessItsLossWasChosen) {
+  const auto remedy = [](Lsn acknowledged, bool elected) {
+    ComparedReplica it;
+    model::ClusterRecord record = scene_record();
+    record.timelines[1] = it.keys.timelines[1].value;
+    record.acknowledged = {1, 1, acknowledged};
+    const DiskRecord disk(record);
+    Divergence divergence(it.etcd, disk, it.history, it.replacement, it.remote);
+    it.keys.term->value = {2, "a", "b", "failover", 2};
+    it.keys.timelines[2].value = {
+        .term = 2, .node = "a", .nonce = "m", .parent = 1, .begins = Lsn{900}, .lossless = elected};
+    it.etcd.observe(it.step());
+    it.view.upstream = it.history_of("a");
+    it.view.upstream->timeline = 2;
+    it.view.upstream->ends[1] = Lsn{900};
+    return divergence.find(it.step()).remedy;
+  };
+  EXPECT_EQ(remedy(Lsn{901}, true), Divergence::Remedy::keep);  // R9
+  EXPECT_EQ(remedy(Lsn{900}, true), Divergence::Remedy::rewind);
+  EXPECT_EQ(remedy(Lsn{901}, false), Divergence::Remedy::rewind);
 }
 
 TEST(DataReplacementPart, StopsTheServerAndMarksTheDataBeforeARewind) {
@@ -107,6 +135,27 @@ TEST(DataReplacementPart, ClonesAVoterNeitherFromTheLeaderNorFromABackup) {
       EXPECT_EQ(it.emitted<Clone>().has_value(), !is_voter) << "has_leader: " << has_leader;
     }
   }
+}
+
+// A failing clone used to be repeated every two seconds, each time with a checkpoint and a WAL segment.
+TEST(DataReplacementPart, DoublesTheDelayAfterEachFailedCloneOfATerm) {
+  Scene it("d");
+  Requests requests;
+  DataReplacement replacement(requests);
+  it.pg = {};
+  const auto clones_after = [&](Duration elapsed) {
+    replacement.clone_leader(it.step(elapsed), "empty");
+    return it.emitted<Clone>().has_value();
+  };
+  ASSERT_TRUE(clones_after(1s));
+  for (const Duration delay : {2s, 4s, 8s, 16s, 32s, 64s, 128s, 256s, 300s, 300s}) {
+    it.finish_for<Clone>(replacement, Outcome::failed);
+    EXPECT_FALSE(clones_after(delay - 1ms));
+    ASSERT_TRUE(clones_after(1ms));
+  }
+  it.finish_for<Clone>(replacement, Outcome::failed);
+  ++it.keys.term->value.term;
+  EXPECT_TRUE(clones_after(1s));
 }
 
 TEST(WalSourcePart, UsesARelayOnlyOutsideTheSyncSetAndWhileItDelivers) {

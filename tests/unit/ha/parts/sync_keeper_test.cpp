@@ -39,6 +39,24 @@ struct InheritedSync : StreamingPrimary {
   SyncKeeper keeper{rules, disk, lock, lease, streams};
 };
 
+TEST(StandbyStreamsPart, CountsAsAcknowledgedWhatEnoughListedStandbysHaveReplayed) {
+  Scene it("a");
+  const auto end = [&] { return acknowledged_end(it.step()).value_or(model::Position{}).lsn; };
+  it.pg.answers->replication[0].replay = Lsn{800};
+  it.pg.answers->replication[1].replay = Lsn{900};
+  EXPECT_EQ(end(), Lsn{900});
+  it.pg.loaded->sync_names.count = 2;
+  EXPECT_EQ(end(), Lsn{800});
+  it.pg.loaded->sync_names = {model::SyncNames::Kind::any, 1, {"b"}};
+  EXPECT_EQ(end(), Lsn{800});
+  it.pg.loaded->sync_names = {};
+  EXPECT_EQ(end(), Lsn{});
+  it.keys.sync->value = {"a", 0, {}};
+  EXPECT_EQ(end(), Lsn{1000});
+  it.config().synchronous_mode = model::SyncMode::off;
+  EXPECT_EQ(end(), Lsn{});
+}
+
 TEST(SyncKeeperPart, RewritesTheKeyUnchangedUntilAWriteIsAcknowledged) {
   InheritedSync it;
   it.pg.answers->replication.pop_back();  // a change is due, but must wait (Y4)

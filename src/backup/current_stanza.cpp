@@ -1,0 +1,57 @@
+#include "backup/current_stanza.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "backup/catalog.h"
+#include "base/text.h"
+
+namespace pgdba::backup {
+
+namespace {
+
+struct HighestRecord {
+  int64_t number = 0;
+  std::optional<std::string> stanza;  // nullopt: none has this number, or several have
+};
+
+Result<HighestRecord> find_highest_record(Runner& runner, const Repository& repository,
+                                          const std::vector<std::string>& stanzas) {
+  HighestRecord out;
+  for (const std::string& stanza : stanzas) {
+    const auto names = list_repository(runner, repository, "backup/" + stanza);
+    if (!names) return tl::unexpected(names.error());
+    for (const std::string& name : *names) {
+      const auto number =
+          name.starts_with(kCurrentRecord) ? parse_int(name.substr(kCurrentRecord.size())) : std::nullopt;
+      if (number && *number == out.number) out.stanza.reset();
+      if (number && *number > out.number) out = {*number, stanza};
+    }
+  }
+  return out;
+}
+
+}  // namespace
+
+Result<std::optional<std::string>> read_current_stanza(Runner& runner, const Repository& repository,
+                                                       const std::vector<std::string>& stanzas) {
+  return find_highest_record(runner, repository, stanzas).map([](const HighestRecord& found) { return found.stanza; });
+}
+
+Result<void> record_current_stanza(Runner& runner, const Repository& repository) {
+  const std::string& own = repository.plan.stanza;
+  auto stanzas = list_repository(runner, repository, "backup");
+  if (!stanzas) return tl::unexpected(stanzas.error());
+  // pgBackRest would create the directories, also on the mount point of a missing disk.
+  if (std::ranges::count(*stanzas, own) == 0)
+    return fail(Errc::unavailable, fmt::format("could not find {} in {}", own, repository.plan.repo));
+  std::erase_if(*stanzas, [&](const std::string& name) { return cluster_of(name) != cluster_of(own); });
+  const auto highest = find_highest_record(runner, repository, *stanzas);
+  if (!highest) return tl::unexpected(highest.error());
+  if (highest->stanza == own) return {};
+  const std::string path = fmt::format("backup/{}/{}{}", own, kCurrentRecord, highest->number + 1);
+  return ask_pgbackrest(runner, repository, {"repo-put", path}).map([](const std::string&) {});
+}
+
+}  // namespace pgdba::backup

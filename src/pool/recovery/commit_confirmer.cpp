@@ -1,0 +1,181 @@
+#include "pool/recovery/commit_confirmer.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "pool/closer.h"
+#include "pool/recovery/recovery.h"
+#include "pool/relay/dispatcher.h"
+#include "pool/relay/internal_queries.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/connector.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+constexpr Micros kFirstConfirmationRetry = 100ms;
+constexpr int kMostDoublings = 4;
+constexpr uint32_t kLastBackendPid = 1 << 22;  // Linux has no higher one; poolers give their clients random numbers
+
+constexpr CloseReason kUnconfirmed{
+    .sqlstate = "08007",
+    .text = "the commit was canceled, and whether it has reached the synchronous standbys is not known"};
+
+// The rows are synchronous_standby_names, whether the server is in recovery, and those of `pids` that it runs.
+std::string backends_query(const std::string& pids) {
+  return std::string(kReadCommitted) +
+         "SET LOCAL statement_timeout=0;SHOW synchronous_standby_names;SELECT pg_catalog.pg_is_in_recovery();"
+         "SELECT pid FROM pg_catalog.pg_stat_get_activity(NULL) WHERE pid OPERATOR(pg_catalog.=) ANY('{" +
+         pids + "}'::pg_catalog.int8[])";
+}
+
+bool is_beside(const Server& one, const Server& other) {
+  return one.pool == other.pool && one.address == other.address;
+}
+
+}  // namespace
+
+void CommitConfirmer::request(Server& server) {
+  server.confirmation_wait = {.since = now()};
+  waiting_.push_back(server);
+}
+
+// A copy, because the steps change the list. Closed servers are freed only after progress().
+std::vector<Server*> CommitConfirmer::open_servers_of(List& list) {
+  std::vector<Server*> servers;
+  for (Server& server : list) {
+    if (!server.dead) servers.push_back(&server);
+  }
+  return servers;
+}
+
+std::vector<Server*> CommitConfirmer::served_by(const Server& helper) {
+  std::vector<Server*> servers = open_servers_of(waiting_);
+  std::erase_if(servers, [&](const Server* server) { return server->confirmation_wait.helper != helper.id; });
+  return servers;
+}
+
+bool CommitConfirmer::has_running_helper(const Server& server) const {
+  return std::ranges::any_of(
+      helpers_, [&](const Server& helper) { return !helper.dead && helper.confirmation && is_beside(helper, server); });
+}
+
+bool CommitConfirmer::is_usable(const Server& helper, const Server& server) const {
+  if (server.dead || server.overlap.confirmed != 0 || !is_beside(helper, server)) return false;
+  return helper.beyond_limits || (now() >= server.confirmation_wait.retry_at && now() >= helper.left.reserved_until);
+}
+
+void CommitConfirmer::back_off(ConfirmationWait& wait) const {
+  wait.retry_at = now() + (kFirstConfirmationRetry.count() << std::min(wait.attempts++, kMostDoublings));
+}
+
+void CommitConfirmer::progress() {
+  for (Server* server : open_servers_of(waiting_)) {
+    if (server->dead || server->overlap.confirmed == 0) continue;
+    server->confirmation_list.unlink();
+    pace(*server, *server->client);
+    use<Dispatcher>().server_input(*server, {});
+  }
+  for (Server* server : open_servers_of(waiting_)) {
+    if (over(server->confirmation_wait.since, now(), inquiry_limit(settings_))) give_up(*server);
+  }
+  for (Server* helper : open_servers_of(helpers_)) {
+    if (helper->dead || !helper->confirmation || !served_by(*helper).empty()) continue;
+    host_.send_cancel(*helper);  // a backend that waits for a standby does not notice a closed connection
+    use<Closer>().close_server(*helper, "no client waits for its confirmation");
+  }
+  for (Server* server : open_servers_of(waiting_)) {
+    if (!server->dead && now() >= server->confirmation_wait.retry_at && !has_running_helper(*server))
+      find_helper(*server);
+  }
+}
+
+void CommitConfirmer::find_helper(Server& server) {
+  Pool& pool = *server.pool;
+  const auto found = std::ranges::find_if(pool.idle, [&](const Server& each) { return is_usable(each, server); });
+  if (found != pool.idle.end()) return start(*found);
+  if (std::ranges::any_of(helpers_, [&](const Server& each) { return !each.dead && is_beside(each, server); })) return;
+  for (Server& each : waiting_) {
+    if (is_beside(each, server)) back_off(each.confirmation_wait);
+  }
+  Server& helper = use<Connector>().add_server(pool);
+  helper.beyond_limits = true;
+  helper.member = server.member;
+  helpers_.push_back(helper);
+  host_.connect(helper);
+}
+
+bool CommitConfirmer::takes(Server& server) {
+  const bool needed = std::ranges::any_of(waiting_, [&](const Server& each) { return is_usable(server, each); });
+  if (needed && !has_running_helper(server)) {
+    start(server);
+    return true;
+  }
+  if (server.beyond_limits) use<Closer>().close_server(server, "it was opened to confirm a canceled commit");
+  return server.dead;
+}
+
+void CommitConfirmer::start(Server& helper) {
+  std::string pids;
+  for (Server* server : open_servers_of(waiting_)) {
+    if (!is_beside(helper, *server) || server->overlap.confirmed != 0) continue;
+    ConfirmationWait& wait = server->confirmation_wait;
+    wait.helper = helper.id;
+    wait.covered = server->held.size();
+    back_off(wait);
+    pids += (pids.empty() ? "" : ",") + std::to_string(server->key.pid);
+  }
+  helper.confirmation = std::make_unique<ConfirmationQuery>();
+  if (!helper.confirmation_list.is_linked()) helpers_.push_back(helper);
+  use<InternalQueries>().start(helper, InternalQuery::confirmation, backends_query(pids));
+}
+
+void CommitConfirmer::read(Server& helper, const wire::Message& message) {
+  ConfirmationQuery& query = *helper.confirmation;
+  if (is_error_or_warning(message)) query.failed = true;
+  if (message.type != wire::backend::data_row) return;
+  const auto row = wire::parse_data_row(message.body);
+  if (row && row->size() == 1 && (*row)[0])
+    query.values.emplace_back(*(*row)[0]);
+  else
+    query.failed = true;
+}
+
+void CommitConfirmer::answered(Server& helper) {
+  const ConfirmationQuery query = std::exchange(*helper.confirmation, {.commits = true, .values = {}});
+  if (query.failed || query.values.size() < (query.commits ? 1U : 2U))
+    return use<Closer>().close_server(helper, "could not confirm a canceled commit");
+  if (!query.commits && judge_backends(helper, query.values))
+    return use<InternalQueries>().start(helper, InternalQuery::confirmation, kSynchronousCommit);
+  for (Server* server : served_by(helper)) {
+    server->overlap.confirmed = server->confirmation_wait.covered;
+    server->confirmation_wait.helper = 0;
+  }
+  helper.confirmation.reset();
+  if (!helper.beyond_limits) helper.confirmation_list.unlink();
+  if (helper.close_when_free) return use<Closer>().close_server(helper, helper.close_reason);
+  use<Assignment>().make_idle(helper);
+}
+
+// Drops the servers whose backends are not on the helper's PostgreSQL. True: the others need a synchronous commit.
+bool CommitConfirmer::judge_backends(Server& helper, const std::vector<std::string>& values) {
+  const bool waits_for_standby = !values[0].empty() && values[1] != "t";
+  for (Server* server : served_by(helper)) {
+    if (std::find(values.begin() + 2, values.end(), std::to_string(server->key.pid)) != values.end()) continue;
+    if (server->key.pid > kLastBackendPid) {  // behind another pooler, whose primary can change unseen
+      if (waits_for_standby) give_up(*server);
+      continue;
+    }
+    server->confirmation_wait.helper = 0;
+    helper.close_when_free = true;
+    helper.close_reason = "it did not find the backend of a canceled commit";
+  }
+  return waits_for_standby && !served_by(helper).empty();
+}
+
+void CommitConfirmer::give_up(Server& server) {
+  if (!server.dead) use<Closer>().close_client(*server.client, kUnconfirmed);
+}
+
+}  // namespace pgdba::pool
