@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """The pooler beside PgBouncer 1.24.1 on the same PostgreSQL, in one run. See bench/README.md.
 
-    bench/pooler.py [--only syscalls,instructions,cpu,kinds,workers,latency,memory,connect,functions,workloads] [--repeat 3] [--seconds 5] [--json FILE]
+    bench/pooler.py [--only syscalls,instructions,cpu,kinds,queues,workers,latency,memory,connect,functions,workloads] [--repeat 3] [--seconds 5] [--json FILE]
                     [--kinds WORD,…] [--released PROGRAM]
     bench/pooler.py --only workloads [--repeat 3] [--seconds 5] [--workloads WORD,…] [--released PROGRAM]
 
@@ -77,7 +77,7 @@ class Postgres:
 class Pooler:
     """One of the systems, all with the same file."""
 
-    def __init__(self, name, folder, postgres, workers=1, valgrind=False, tls=False, unix=False):
+    def __init__(self, name, folder, postgres, workers=1, valgrind=False, tls=False, unix=False, size=POOL, settings=""):
         self.name, self.port = name, free_port()
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix=f"{name}-", dir=folder))
         users = self.folder / "users"
@@ -92,7 +92,8 @@ unix_socket_dir =
 auth_type = trust
 auth_file = {users}
 pool_mode = transaction
-default_pool_size = {POOL}
+default_pool_size = {size}
+{settings}
 max_client_conn = 20000
 log_connections = 0
 log_disconnections = 0
@@ -230,7 +231,7 @@ def stopped_load(pooler, mode, clients, script):
     idle = pooler.counts()[0]
     with pgbench(pooler.port, mode, clients, "-T", "3600", script=script) as load:
         try:
-            while pooler.counts()[0] < idle + 3000 and load.poll() is None:
+            while pooler.counts()[0] < idle + max(3000, clients) and load.poll() is None:
                 time.sleep(0.1)
             load.send_signal(signal.SIGSTOP)
             yield load
@@ -277,6 +278,43 @@ def kinds(chosen, systems, folder, postgres, options, row):
                     if "pgbouncer" in systems:
                         row(f"CPU, PgBouncer = 1, {mode}, {kind}", system, spread([each[system][0] / each["pgbouncer"][0] for each in rounds], 2))
                     row(f"wake-ups per transaction, {mode}, {kind}", system, spread([each[system][1] for each in rounds], 2))
+
+
+JOIN = ("\\set aid random(1, 99990)\n"
+        "SELECT aid, abalance, bbalance FROM pgbench_accounts JOIN pgbench_branches USING (bid) WHERE aid BETWEEN :aid AND :aid + 9;\n")
+
+
+def rate_and_cost(pooler, load, seconds):
+    """Transactions per second and CPU microseconds for each. The queue fills before the measurement, and empties after it."""
+    load.send_signal(signal.SIGCONT)
+    time.sleep(0.3)
+    before, began = pooler.counts(), time.monotonic()
+    time.sleep(seconds)
+    after, ended = pooler.counts(), time.monotonic()
+    load.send_signal(signal.SIGSTOP)
+    last = after[0]
+    while last != (last := pooler.counts()[0]):
+        time.sleep(0.05)
+    return (after[0] - before[0]) / (ended - began), (after[1] - before[1]) / (after[0] - before[0]) * 1e6
+
+
+def queues(systems, folder, postgres, options, row):
+    """Many clients share 20 server connections, so each transaction follows another client's."""
+    (folder / "join").write_text(JOIN)
+    scripts = {"read by key": ("-S",), "join of ten rows": ("-f", str(folder / "join"))}
+    for name, mode, clients in [(name, mode, 1000) for name in scripts for mode in ("simple", "prepared")] + [("read by key", "simple", 10_000)]:
+        with contextlib.ExitStack() as stack:
+            poolers = {(system, ""): stack.enter_context(Pooler(system, folder, postgres, size=20)) for system in systems}
+            if "pgbouncer" in systems and clients == 1000:
+                resetting = Pooler("pgbouncer", folder, postgres, size=20, settings="server_reset_query_always = 1")
+                poolers["pgbouncer", ", server_reset_query_always"] = stack.enter_context(resetting)
+            loads = {key: stack.enter_context(stopped_load(pooler, mode, clients, scripts[name])) for key, pooler in poolers.items()}
+            rounds = [{key: rate_and_cost(poolers[key], loads[key], options.seconds) for key in poolers} for _ in range(options.repeat)]
+        for key in poolers:
+            title = f"{name}, {mode}, {clients} clients{key[1]}"
+            row(f"CPU per transaction in µs, {title}", key[0], spread([each[key][1] for each in rounds]))
+            if "pgbouncer" in systems:
+                row(f"throughput, PgBouncer = 1, {title}", key[0], spread([each[key][0] / each["pgbouncer", ""][0] for each in rounds], 2))
 
 
 def function_rates(poolers, folder, postgres, options):
@@ -344,10 +382,11 @@ def memory(pooler, clients=5000):
     return {"per idle client": (idle - before) / clients, "after the burst": (burst - before) / clients, "60 s later": (later - before) / clients}
 
 
-def connect_cost(pooler):
+def connect_cost(pooler, seconds):
+    """CPU microseconds per new connection, and connections per second."""
     before = pooler.cpu()
-    done = transactions(pgbench(pooler.port, "simple", 4, "-C", "-T", "5"))
-    return (pooler.cpu() - before) / done * 1e6
+    done = transactions(pgbench(pooler.port, "simple", 4, "-C", "-T", str(seconds)))
+    return (pooler.cpu() - before) / done * 1e6, done / seconds
 
 
 def spread(values, digits=1):
@@ -356,7 +395,7 @@ def spread(values, digits=1):
 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--only", default="syscalls,instructions,cpu,kinds,workers,latency,memory,connect,functions,workloads")
+    parser.add_argument("--only", default="syscalls,instructions,cpu,kinds,queues,workers,latency,memory,connect,functions,workloads")
     parser.add_argument("--repeat", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=5)
     parser.add_argument("--systems", default="pgdba,pgbouncer")
@@ -411,6 +450,8 @@ def main():
         if "kinds" in only:
             chosen = {kind: differs for kind, differs in KINDS.items() if any(word in kind for word in options.kinds.split(","))}
             kinds(chosen, systems, folder, postgres, options, row)
+        if "queues" in only:
+            queues(systems, folder, postgres, options, row)
         if "cpu" in only:
             kinds({"200 clients": {"clients": 200}}, systems, folder, postgres, options, row)
         poolers = {system: Pooler(system, folder, postgres) for system in systems}
@@ -432,9 +473,11 @@ def main():
                 found = {system: [] for system in systems}
                 for _ in range(options.repeat):
                     for system in systems:
-                        found[system].append(connect_cost(poolers[system]))
+                        found[system].append(connect_cost(poolers[system], options.seconds))
                 for system in systems:
-                    row("CPU per new connection with one query in µs", system, spread(found[system]))
+                    row("CPU per new connection with one query in µs", system, spread([cpu for cpu, _ in found[system]]))
+                    if "pgbouncer" in systems:
+                        row("new connections, PgBouncer = 1", system, spread([own[1] / rival[1] for own, rival in zip(found[system], found["pgbouncer"])], 2))
         finally:
             for pooler in poolers.values():
                 pooler.stop()

@@ -26,6 +26,7 @@ SCHEMA = f"""
     create function lock_briefly(wanted int) returns void language plpgsql as
         'begin perform pg_advisory_lock(wanted); perform pg_advisory_unlock(wanted); end'"""
 READ = "SELECT balance FROM accounts WHERE id = :id"
+NEW_CONNECTION = "new connection for each query"
 WORKLOADS = {
     "PL/pgSQL function that reads": ["SELECT read_row(:id)"],
     "STABLE SQL function": ["SELECT read_stable(:id)"],
@@ -36,6 +37,7 @@ WORKLOADS = {
     "function that sets a parameter": ["SELECT set_tenant(:id)"],
     "function that takes a session lock": ["SELECT lock_briefly(:id)"],
     "plain query": [READ],
+    NEW_CONNECTION: [READ],
     "block": ["BEGIN", READ, "COMMIT"],
     "SET LOCAL": ["BEGIN", "SET LOCAL work_mem = '8MB'", READ, "COMMIT"],
     "local set_config()": ["BEGIN", "SELECT set_config('app.tenant', 'a', true)", READ, "COMMIT"],
@@ -76,7 +78,7 @@ def make_pooler(system: str, programs: pathlib.Path, directory: str, cluster: ty
 
 
 def rate(port: int, password: str, protocol: str, script: pathlib.Path, *limit: str) -> float:
-    """Transactions per second, without the logins."""
+    """Transactions per second, without the first logins."""
     command = [f"{harness('pooler').BIN}/pgbench", "-h", "127.0.0.1", "-p", str(port), "-U", "postgres", "-n", "-M", protocol, "-c", str(CLIENTS),
                "-f", str(script), *limit, "postgres"]
     done = subprocess.run(command, env={**os.environ, "PGPASSWORD": password}, capture_output=True, text=True)
@@ -99,9 +101,9 @@ def measure(systems: list[str], programs: pathlib.Path, options: argparse.Namesp
             if not any(word in name for word in options.workloads.split(",")):
                 continue
             script.write_text(f"\\set id random(1, {ROWS})\n" + "".join(f"{sql};\n" for sql in statements))
-            for protocol in ("simple", "prepared"):
+            limit = ("-T", str(options.seconds), *(["-C"] if name == NEW_CONNECTION else []))
+            for protocol in ("simple",) if name == NEW_CONNECTION else ("simple", "prepared"):
                 for port in ports.values():
                     rate(port, password, protocol, script, "-t", "50")  # opens the server connections and fills the caches
                 orders = [systems[number % len(systems):] + systems[:number % len(systems)] for number in range(options.repeat)]
-                yield f"{name}, {protocol}", [{system: rate(ports[system], password, protocol, script, "-T", str(options.seconds)) for system in order}
-                                              for order in orders]
+                yield f"{name}, {protocol}", [{system: rate(ports[system], password, protocol, script, *limit) for system in order} for order in orders]

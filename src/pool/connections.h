@@ -220,6 +220,7 @@ struct Leftovers {
   bool hinders_queries = false;           // the session query has to override settings
   size_t session_queries = 0;
   std::vector<std::string> prepared_checks;  // the texts of the session queries that it has prepared
+  LoginStatement login_statement;
   std::set<std::string> placeholders;        // custom parameters that it has accepted (placeholders.h)
   std::vector<Setting> kept;              // the settings that this query does not read
 };

@@ -72,7 +72,7 @@ void CatalogReader::note_ddl(const Server& server, Ddl ddl) const {
 void CatalogReader::assigned(Server& server) {
   server.left.texts.recorded = server.pool->catalog.has_calls;
   server.left.calls.skipped = false;
-  if (!surveys(*server.pool)) return;
+  if (server.client->own || !surveys(*server.pool)) return;
   expect_use(server);
   const Survey* survey = server.catalog->survey(now());
   if (survey == nullptr || survey->needs_texts()) server.left.texts.recorded = true;

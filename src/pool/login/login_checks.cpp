@@ -76,6 +76,16 @@ std::string startup_sql(const Server& server, const std::vector<Setting>& packet
   return sql.empty() ? sql : "SET LOCAL exit_on_error=off;" + sql;  // it can also be a default of the role
 }
 
+// A new client receives the server's ParameterStatus values, which an unnoticed SET of another client can have changed.
+// Returns the server's parameters, in that case with settings that make the next query reset all others too.
+Parameters parameters_to_replace(ParameterSpace& space, const Server& server) {
+  const auto is_initial = [&](const auto& each) {
+    return space.index_of(each.first) || std::ranges::count(server.pool->welcome.reported, each) != 0;
+  };
+  if (std::ranges::all_of(server.reported, is_initial)) return server.parameters;
+  return space.with_own(server.parameters, {{std::string(kUnlisted), "?"}, {"role", "?"}});
+}
+
 Parameters with_stored_config(ParameterSpace& space, const Parameters& parameters, const std::string& config) {
   if (config.empty()) return parameters;
   std::vector<Setting> own = parameters->own;
@@ -106,11 +116,12 @@ void LoginChecks::start(Server& server, const Session& session) {
   query.wanted = space.overlay_known(initial, space.unreported_as_own(initial, session.startup));
   if (server.pool->database->route == Route::replica)
     query.wanted = space.without(query.wanted, "default_transaction_read_only");
-  std::string sql = query.sql();
+  std::string sql = query.sql(&server.left.login_statement);
+  const Parameters current = settings_.reset_servers ? parameters_to_replace(space, server) : server.parameters;
   // A privilege may have been revoked since the server accepted the same parameters.
-  if (server.parameters != query.wanted || session.greeting.unchecked || repeats_a_name(session) ||
+  if (current != query.wanted || session.greeting.unchecked || repeats_a_name(session) ||
       ParameterSpace::may_fail(*initial, *query.wanted))
-    sql = settings_sql(space, server, server.parameters, initial) + sql + startup_sql(server, session.greeting.packet);
+    sql = settings_sql(space, server, current, initial) + sql + startup_sql(server, session.greeting.packet);
   if (server.client != nullptr) want_input(*server.client, false);
   use<InternalQueries>().start(server, InternalQuery::login, sql.insert(0, kReadCommitted));
 }
@@ -262,6 +273,7 @@ void LoginChecks::answered(Server& server) {
   if (query->answered()) server.pool->idle_timeout = query->idle_timeout;
   if (server.login) return probe_answered(server, *query);
   Pool& pool = *server.pool;
+  if (!query->answered()) server.left.login_statement.forget();
   std::optional<LoginRefusal> refusal = query->answered() ? query->refusal() : std::nullopt;
   if (query->answered() && query->error_state.empty())
     server.parameters = parameters_.with_own(

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 #include <set>
+#include <utility>
 
 #include "base/text.h"
 #include "base/units.h"
@@ -69,22 +70,32 @@ bool KnownDefaults::confirm(const std::string& fingerprint, int64_t opened_at, i
   return (same && since_ <= opened_at) || changes_ > kMostChanges;
 }
 
-std::string LoginQuery::sql() const {
+std::string LoginStatement::run(const std::string& select) {
+  constexpr uint32_t kFrequent = 16;
+  if (runs_ < kFrequent && ++runs_ < kFrequent) return select;
+  const bool prepares = !std::exchange(prepared_, true);
+  const std::string name = "\"PGDBA_login_" + std::to_string(prepares ? ++generation_ : generation_) + '"';
+  return (prepares ? "PREPARE " + name + " AS " + select : "") + "EXECUTE " + name + ';';
+}
+
+std::string LoginQuery::sql(LoginStatement* statement) const {
   const std::string user = string_literal(user_) + "::pg_catalog.name";
   if (access_ == CatalogAccess::none) return "SELECT 1,true,false,-1,true,-1,true,false,NULL;";
   if (access_ == CatalogAccess::functions) {
     return "SELECT 1,true,false,-1,true,-1,pg_catalog.has_database_privilege(" + user +
            ",pg_catalog.current_database()::pg_catalog.text,'connect')," + std::string(kSettingFunctions) + ",NULL;";
   }
+  const std::string select =
+      "SELECT r.oid,r.rolcanlogin,r.rolsuper,r.rolconnlimit,d.datallowconn,d.datconnlimit,"
+      "pg_catalog.has_database_privilege(r.oid,d.oid,'connect')," +
+      std::string(kSettingFunctions) + ',' + hex_expression(std::string(kDefaults)) +
+      " FROM pg_catalog.pg_database d LEFT JOIN pg_catalog.pg_roles r ON r.rolname OPERATOR(pg_catalog.=) " + user +
+      " LEFT JOIN pg_catalog.pg_db_role_setting s ON s.setrole OPERATOR(pg_catalog.=) ANY(ARRAY[0,r.oid]) AND "
+      "s.setdatabase OPERATOR(pg_catalog.=) ANY(ARRAY[0,d.oid]) "
+      "WHERE d.datname OPERATOR(pg_catalog.=) pg_catalog.current_database();";
   return "SET LOCAL statement_timeout=0;SET LOCAL jit=off;"
-         "SET LOCAL idle_in_transaction_session_timeout TO DEFAULT;SHOW idle_in_transaction_session_timeout;"
-         "SELECT r.oid,r.rolcanlogin,r.rolsuper,r.rolconnlimit,d.datallowconn,d.datconnlimit,"
-         "pg_catalog.has_database_privilege(r.oid,d.oid,'connect')," +
-         std::string(kSettingFunctions) + ',' + hex_expression(std::string(kDefaults)) +
-         " FROM pg_catalog.pg_database d LEFT JOIN pg_catalog.pg_roles r ON r.rolname OPERATOR(pg_catalog.=) " + user +
-         " LEFT JOIN pg_catalog.pg_db_role_setting s ON s.setrole OPERATOR(pg_catalog.=) ANY(ARRAY[0,r.oid]) AND "
-         "s.setdatabase OPERATOR(pg_catalog.=) ANY(ARRAY[0,d.oid]) "
-         "WHERE d.datname OPERATOR(pg_catalog.=) pg_catalog.current_database();";
+         "SET LOCAL idle_in_transaction_session_timeout TO DEFAULT;SHOW idle_in_transaction_session_timeout;" +
+         (statement != nullptr ? statement->run(select) : select);
 }
 
 std::string LoginQuery::start_sql() const {

@@ -62,13 +62,25 @@ struct LoginRefusal {
   std::string message;
 };
 
+// Planning the check takes longer than running it, so a server that runs many checks prepares it.
+class LoginStatement {
+ public:
+  // Returns statements that have the result of `select`, which must be the same each time.
+  std::string run(const std::string& select);
+  void forget() { prepared_ = false; }  // the server may not have it
+
+ private:
+  uint32_t runs_ = 0, generation_ = 0;
+  bool prepared_ = false;
+};
+
 class LoginQuery {
  public:
   LoginQuery(std::string user, std::string database, CatalogAccess access)
       : user_(std::move(user)), database_(std::move(database)), access_(access) {}
 
   // Returns at least one row.
-  [[nodiscard]] std::string sql() const;
+  [[nodiscard]] std::string sql(LoginStatement* statement = nullptr) const;
   // Statements that follow it on a new connection, for read_start().
   [[nodiscard]] std::string start_sql() const;
   // A statement that reads text_search_config; empty if the role may lack the privileges.

@@ -165,7 +165,10 @@ bool RecoveryDriver::inquires(Server& server) {
 
 void RecoveryDriver::inquiry_answered(Server& server) {
   Recovery& recovery = *server.client->recovery;
-  recovery.progress.phase = recovery.inquiry_answered() ? Phase::decide : Phase::pause;
+  const bool answered = recovery.inquiry_answered();
+  const bool usable = !server.close_when_free && may_assign(*server.pool);
+  if (answered && usable && recovery.next_action() == Recovery::Action::inquire && inquires(server)) return;
+  recovery.progress.phase = answered ? Phase::decide : Phase::pause;
   recovery.progress.pause_until = now() + kBetweenInquiries.count();
   recovery.progress.awaits_leader = false;
   use<Assignment>().release(server);

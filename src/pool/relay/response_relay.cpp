@@ -356,6 +356,7 @@ void ResponseRelay::on_complete_tag(Server& server, std::string_view body) {
   if (body == discard && server.client == nullptr) server.parameters = parameters_.with_own(server.parameters, {});
   server.statements.clear();
   server.left.prepared_checks.clear();
+  server.left.login_statement.forget();
   ClientStatements* names = server.client != nullptr ? server.client->session.statements.get() : nullptr;
   if (names != nullptr) {
     names->for_each_name([&](std::string_view name) { CommitGuard::name_changes(*server.client, name); });

@@ -11,10 +11,29 @@ def run_and_observe(sql):
     return [call, *observations, Send("ann1", (Query(("discard all",)),), "discard")]
 
 
+def run_and_observe_others(sql):
+    """For a pooler that does not notice the state: its owner may lose it, but no other client sees it."""
+    own_state = FUNCTION_EFFECTS.replace("objid = 3", "objid = 3 and pid = pg_backend_pid()")
+    observations = [Send(client, (Query((own_state,)),), "observe") for client in ("ann2", "ann3")]
+    return [Send("ann1", (Query((sql,)),), "function_reach"), *observations, Send("ann1", (Query(("discard all",)),), "discard")]
+
+
+def calls_of(effect):
+    return [f"select public.{path}_{effect}()" for path in functions.PATHS] + [functions.use_of_object(path, effect) for path in functions.OBJECT_PATHS]
+
+
 def every_path(effect):
     """Twice, because the pooler may treat the first call of a function differently."""
-    statements = [f"select public.{path}_{effect}()" for path in functions.PATHS] + [functions.use_of_object(path, effect) for path in functions.OBJECT_PATHS]
-    return Program(2, (Connect("ann1"), Connect("ann2"), *(step for sql in statements * 2 for step in run_and_observe(sql))))
+    return Program(2, (Connect("ann1"), Connect("ann2"), *(step for sql in calls_of(effect) * 2 for step in run_and_observe(sql))))
+
+
+def every_path_unnoticed(effect):
+    """Three clients share one server connection."""
+    steps = [Connect("ann1"), Connect("ann2"), Connect("ann3"), *(step for sql in calls_of(effect) for step in run_and_observe_others(sql))]
+    for template in functions.REDEFINITIONS if effect in functions.REDEFINED_EFFECTS else ():
+        changes = [Administer(functions.redefinition(template, effect, target), "redefinition") for target in (effect, "nothing")]
+        steps += [changes[0], *run_and_observe_others(f"select public.redefined_{effect}()"), changes[1]]
+    return Program(1, tuple(steps))
 
 
 def every_redefinition(effect, through_pooler):

@@ -84,7 +84,7 @@ class Testbed:
             yield self.postgres.port
             return
         self.pooler.put(self.pooler.log, "")
-        self.pooler.write(default_pool_size=pool_size)
+        self.pooler.write(default_pool_size=pool_size, server_round_robin=int(pool_size == 2))  # otherwise two clients rarely change servers
         Server.start(self.pooler)  # Pooler.start() polls too slowly for one start per program
         try:
             wait_until("the pooler answers", 30, lambda: answers(self.pooler.port) or not self.pooler.running(), every=0.003)
@@ -121,14 +121,14 @@ class Testbed:
 
 
 @contextlib.contextmanager
-def running_testbed(binaries=BIN, program=PROGRAM, pooled=True, seconds=20, recovery="off", tracking=None):
+def running_testbed(binaries=BIN, program=PROGRAM, pooled=True, seconds=20, recovery="off", tracking=None, **settings):
     with running_postgres(*SERVER_SETTINGS, binaries=binaries) as postgres, open_folder() as directory:
         postgres.sql(f"create database {schema.DATABASE}")
         pooler = None
         if pooled:
             users = "".join(f'"{role}" ""\n' for role in schema.LOGIN_ROLES)
             pooler = Pooler(directory, {"*": f"host=127.0.0.1 port={postgres.port}"}, users, pool_mode="transaction",
-                            transaction_recovery=recovery, session_tracking=tracking, server_login_retry=0)  # login-revoked
+                            transaction_recovery=recovery, session_tracking=tracking, server_login_retry=0, **settings)  # login-revoked
             pooler.arguments[0] = os.path.abspath(program)
         with Wire(postgres.port, database=schema.DATABASE, seconds=120) as administrator:
             yield Testbed(postgres, administrator, pooler, seconds, recovery)

@@ -51,8 +51,8 @@ def check_seeds(seeds, seconds, pooled=True, recovery="off", only=None, binaries
     assert findings.steps > 0
 
 
-def check_programs(fixed_programs):
-    with running_testbed() as testbed:
+def check_programs(fixed_programs, **settings):
+    with running_testbed(**settings) as testbed:
         for each in fixed_programs:
             if failure := testbed.check(each):
                 pytest.fail(str(shrink(testbed.check, failure, 30)), pytrace=False)
@@ -83,6 +83,17 @@ def test_functions_and_hidden_blocks(program):
 def test_every_way_to_leave_session_state(program):
     redefinitions = [exhaustive.every_redefinition(effect, through_pooler=True) for effect in REDEFINED_EFFECTS]
     check_programs([*map(exhaustive.every_path, EFFECTS), *redefinitions])
+
+
+def test_nothing_leaks_without_the_analysis(program):
+    """With session_tracking = text, the pooler examines no function, trigger, view or policy."""
+    check_programs([*map(exhaustive.every_path_unnoticed, EFFECTS)], tracking="text")
+
+
+def test_without_the_reset_as_well_every_effect_leaks(program):
+    with running_testbed(tracking="text", session_reset=0) as testbed:
+        leaking = {effect for effect in EFFECTS if testbed.check(exhaustive.every_path_unnoticed(effect), seconds=2)}
+    assert leaking == set(EFFECTS) - {"nothing", "timezone"}  # PostgreSQL reports the time zone by itself
 
 
 def test_every_redefinition_from_elsewhere(program):

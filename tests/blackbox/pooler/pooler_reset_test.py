@@ -82,6 +82,31 @@ def test_nothing_reaches_the_next_client(pooler, protocol, first):
         assert sqlstate(b, "select lastval()") == "55000"
 
 
+def test_nothing_is_reported_to_a_new_client(pooler):
+    """libpq chooses a server by default_transaction_read_only."""
+    made = pooler(session_tracking="text")
+    with two(made) as (a, b):
+        unnoticed(a, "set default_transaction_read_only = on", "set session authorization ann")
+        with Wire(made.port, "joe", "test") as new:
+            assert new.parameters == b.parameters
+
+
+def test_frequent_login_checks_are_prepared(postgres, pooler):
+    made = pooler(session_tracking="text")
+    with two(made) as (a, _):
+        for commands in ((), ("deallocate all",)):
+            unnoticed(a, *commands, "select 1")
+            for _ in range(40):
+                Wire(made.port, "joe", "test").close()
+            assert a.value("select count(*) from pg_prepared_statements where name ~ '^PGDBA_login'") == "1"
+        try:
+            postgres.sql("alter role joe nologin")
+            with pytest.raises(Failed, match="is not permitted to log in"):
+                Wire(made.port, "joe", "test")
+        finally:
+            postgres.sql("alter role joe login")
+
+
 def test_without_the_reset_it_does(pooler):
     with two(pooler(session_tracking="text", session_reset=0)) as (a, b):
         unnoticed(a, "set work_mem = '7MB'")

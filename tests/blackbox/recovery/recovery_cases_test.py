@@ -145,7 +145,7 @@ def test_a_commit_in_doubt_goes_before_the_queue(lossy, pooler, client, directio
     console(pooler, "set default_pool_size = 1")
     console(pooler, "set failover_hold_timeout = 2")
     with contextlib.ExitStack() as stack:
-        others = [stack.enter_context(pooler.wire()) for _ in range(10)]  # it yields the server between its inquiries
+        others = [stack.enter_context(pooler.wire()) for _ in range(4)]
         client.sql(f"begin; {WRITE}")
         for waiting, other in enumerate(others):
             other.send(query(f"select count(*), pg_sleep({0.15 if waiting else 3}) from writes"))
