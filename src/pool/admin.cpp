@@ -36,7 +36,7 @@ void Admin::retire_servers(Pool& pool, std::string_view why) {
       recall(server, why);
     }
   }
-  for (Server* server : unused) use<Closer>().close_server(*server, why);
+  for (Server* server : unused) server->close(why);
 }
 
 void Admin::retire(Server& server, std::string_view why) {
@@ -95,8 +95,7 @@ bool Admin::resume(std::string_view database) {
     Pool& pool = *use<Registry>().pools()[i];
     if (!concerns(pool, database)) continue;
     if (!database.empty()) pool.paused = false;
-    use<Assignment>().serve_queue(pool);
-    use<Connector>().open_servers(pool);
+    pool.wake();
   }
   return true;
 }
@@ -115,7 +114,7 @@ void Admin::kill(std::string_view database) {
   for (Client& client : use<Registry>().clients()) {
     if (client.pool != nullptr && concerns(*client.pool, database)) clients.push_back(&client);
   }
-  for (Client* client : clients) use<Closer>().close_client(*client, {.text = kRemoved});
+  for (Client* client : clients) client->close({.text = kRemoved});
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {
     Pool& pool = *use<Registry>().pools()[i];
     if (!concerns(pool, database)) continue;
@@ -123,7 +122,7 @@ void Admin::kill(std::string_view database) {
     for (ServerList* list : {&pool.idle, &pool.assigned, &pool.busy, &pool.arriving}) {
       for (Server& server : *list) servers.push_back(&server);
     }
-    for (Server* server : servers) use<Closer>().close_server(*server, kRemoved);
+    for (Server* server : servers) server->close(kRemoved);
   }
 }
 
@@ -131,7 +130,7 @@ void Admin::forget_failures() {
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {
     use<Registry>().pools()[i]->failure.reset();
     use<Registry>().pools()[i]->logged_failures.clear();
-    use<Connector>().open_servers(*use<Registry>().pools()[i]);
+    use<Registry>().pools()[i]->wake();
   }
 }
 
@@ -156,7 +155,7 @@ void Admin::reconnect(std::string_view database) {
 bool Admin::kill_client(uint64_t id) {
   for (Client& client : use<Registry>().clients()) {
     if (shown_id(client) != id || client.own) continue;
-    use<Closer>().close_client(client, {.text = "admin forced disconnect"});
+    client.close({.text = "admin forced disconnect"});
     return true;
   }
   return false;
@@ -167,7 +166,7 @@ void Admin::close_clients(const Database& of, const CloseReason& reason) {
   for (Client& client : use<Registry>().clients()) {
     if (client.pool != nullptr && client.pool->database == &of) clients.push_back(&client);
   }
-  for (Client* client : clients) use<Closer>().close_client(*client, reason);
+  for (Client* client : clients) client->close(reason);
 }
 
 void Admin::set_disabled(std::string_view database, bool disabled) {
@@ -201,26 +200,25 @@ void Admin::pause_all(bool paused) {
     return;
   }
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {  // a pool may be added meanwhile
-    use<Assignment>().serve_queue(*use<Registry>().pools()[i]);
-    use<Connector>().open_servers(*use<Registry>().pools()[i]);
+    use<Registry>().pools()[i]->wake();
   }
 }
 
 void Admin::close_waiting(const CloseReason& reason) {
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {
     for (ClientQueue* queue : {&use<Registry>().pools()[i]->waiting, &use<Registry>().pools()[i]->logins}) {
-      while (!queue->empty()) use<Closer>().close_client(queue->front(), reason);
+      while (!queue->empty()) queue->front().close(reason);
     }
   }
 }
 
 void Admin::close_all_clients(const CloseReason& reason) {
   use<WorkerState>().paused = true;  // so that their servers are not assigned again
-  while (!use<Registry>().clients().empty()) use<Closer>().close_client(use<Registry>().clients().front(), reason);
+  for (Client& client : use<Registry>().clients()) client.close(reason);
 }
 
 bool Admin::drop_pool(Pool& pool) {
-  if (pool.clients != 0 || pool.servers != 0 || pool.orphans != 0 || pool.asked || pool.paused || !pool.waiting.empty() || !pool.logins.empty()) return false;
+  if (pool.woken || pool.clients != 0 || pool.servers != 0 || pool.orphans != 0 || pool.asked || pool.paused || !pool.waiting.empty() || !pool.logins.empty()) return false;
   use<WorkerSharing>().publish(pool);
   if (pool.share != nullptr) ledger_.drop_share(pool);
   use<Registry>().remove(pool);

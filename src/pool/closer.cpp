@@ -31,16 +31,17 @@ bool in_the_middle(const Server& server, const Settings& settings) {
 }  // namespace
 
 void Closer::client_gone(Client& client) {
+  if (client.dead) return;
   if (client.server != nullptr && client.server->guard.active()) {
     if (std::string commit = CommitGuard::held_commit(client); !commit.empty())
       use<Orphans>().adopt(*client.server, std::move(commit));
   }
-  if (!client.dead) close_client(client, {.text = {}, .log_text = "client unexpected eof"});
+  client.close({.text = {}, .log_text = "client unexpected eof"});
 }
 
-void Closer::close_client(Client& client, const CloseReason& reason) {
-  if (client.dead) return;
-  if (client.recovery) return use<RecoveryDriver>().close(client, reason);
+void Closer::close_client(Client& client, CloseReason reason) {
+  std::string last;
+  if (client.recovery) reason = use<RecoveryDriver>().close(client, reason, last);
   if (!reason.text.empty()) host_.log(LogLevel::warning, &client, "pooler error: " + std::string(reason.text));
   if (!client.own) {
     const std::string_view why = !reason.log_text.empty() ? reason.log_text
@@ -50,10 +51,11 @@ void Closer::close_client(Client& client, const CloseReason& reason) {
   }
   if (!reason.text.empty()) {
     host_.log_first(client);
-    if (client.login && !client.login->answer.empty()) send(client, client.login->answer);
+    if (client.login) last += client.login->answer;
     if (client.server == nullptr || !in_the_middle(*client.server, settings_))
-      send_error(client, reason.severity, reason.sqlstate, reason.text);
+      wire::append_error(last, {.severity = reason.severity, .sqlstate = reason.sqlstate, .message = reason.text});
   }
+  if (const Slice slice{last.data(), last.size()}; !last.empty()) host_.send(client, {&slice, 1});
   if (client.login) client.login->cancel_sent = reason.log_text == kCancelDelivered;
   client.queue.unlink();
   if (client.pool != nullptr) use<WorkerSharing>().publish(*client.pool);
@@ -74,7 +76,6 @@ void Closer::close_client(Client& client, const CloseReason& reason) {
   if (client.owns_pid) ledger_.release_pid(static_cast<uint32_t>(client.cancel_key >> 32));
   if (!use<BackendSignals>().idle()) use<BackendSignals>().client_closed(client);
   use<CancelRequests>().remove_key(client);
-  client.dead = true;
   client.server = nullptr;
   host_.close(client);
   use<Registry>().free_later(client);
@@ -85,10 +86,11 @@ void Closer::close_client(Client& client, const CloseReason& reason) {
   server->left.in_use_until = 0;
   server->parting.cut_off = client.pass != 0;
   if (client.session_mode) server->left.reset_due = true;
+  if (server->dead) return;
   if (asked) {
     move_to(*server, ServerState::busy, server->pool->busy);  // recycled when it has answered
   } else if (outstanding || client.replication) {
-    close_server(*server, reason.text.empty() ? "client disconnect while server was not ready" : reason.text);
+    server->close(reason.text.empty() ? "client disconnect while server was not ready" : reason.text);
   } else {
     want_input(*server, true);
     use<Assignment>().release(*server);
@@ -96,14 +98,12 @@ void Closer::close_client(Client& client, const CloseReason& reason) {
 }
 
 void Closer::close_server(Server& server, std::string_view why) {
-  if (server.dead) return;
   if (server.orphan) return use<Orphans>().close(server, why);
   Pool& pool = *server.pool;
   if (!server.arrival.failed_as_before) {
     use<ConnectFailures>().flush_log(server);
     host_.log(LogLevel::info, &server, "closing because: " + std::string(why));
   }
-  server.dead = true;
   if (server.left.exports_snapshot) use<ReplicaReads>().snapshot_ended(server);
   server.list.unlink();
   use<CancelRequests>().end_cancels(server.id);
@@ -126,20 +126,18 @@ void Closer::close_server(Server& server, std::string_view why) {
   }
   host_.close(server);
   use<Registry>().free_later(server);
+  if (client != nullptr) client->server = nullptr;
   if (client != nullptr && !client->dead) {
-    client->server = nullptr;
     if (client->state == ClientState::welcome)
       pool.replicas.push_back(*client);  // gets another server
     else if (unsent)
       client->state = ClientState::waiting, pool.waiting.push_front(*client);
     else
-      close_client(*client, in_the_middle(server, settings_) ? CloseReason{} : close_reason_of(server));
+      client->close(in_the_middle(server, settings_) ? CloseReason{} : close_reason_of(server));
   }
   use<WorkerSharing>().publish(pool);
   if (server.login) use<Preconnector>().poll_promotion(pool, Preconnector::Poll::one);
-  use<Connector>().open_servers(pool);
-  if (unsent) use<Assignment>().serve_queue(pool);
-  if (server.state == ServerState::busy && !server.login) use<LoginChecks>().serve_logins(pool);
+  pool.wake();
   use<Registry>().notify_server_closed();
 }
 
@@ -165,7 +163,7 @@ CloseReason Closer::close_reason_of(const Server& server) const {
 
 void Closer::server_lost(Server& server, std::string_view why) {
   if (server.dead) return;
-  if (server.orphan) return use<Orphans>().close(server, why);
+  if (server.orphan) return server.close(why);
   if (server.login || server.state == ServerState::connecting) {  // not accepted yet
     use<ConnectFailures>().login_failed(
         server, {.text = std::string(why), .sqlstate = "08006", .at = now(), .from_server = false});
@@ -179,7 +177,7 @@ void Closer::server_lost(Server& server, std::string_view why) {
 void Closer::retire(Server& server, std::string_view why) {
   if (server.dead) return;
   if (server.client == nullptr && (server.state != ServerState::busy || server.arrival.preconnected)) {
-    close_server(server, why);
+    server.close(why);
     return;
   }
   server.close_when_free = true;

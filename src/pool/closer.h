@@ -21,7 +21,7 @@ class Closer
  public:
   using Component::Component;
   void client_gone(Client& client);
-  void close_client(Client& client, const CloseReason& reason);
+  void close_client(Client& client, CloseReason reason);
   void close_server(Server& server, std::string_view why);
   // The error for the client of a lost server. It states only what is certain, and is not sent twice.
   [[nodiscard]] CloseReason close_reason_of(const Server& server) const;

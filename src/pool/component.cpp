@@ -21,7 +21,7 @@ std::string Environment::nonce() const {
 }
 
 void Environment::send(Conn& to, std::string_view bytes) const {
-  if (bytes.empty()) return;
+  if (bytes.empty() || to.dead) return;
   const Slice slice{bytes.data(), bytes.size()};
   to.backlog = !host_.send(to, {&slice, 1});
 }

@@ -103,6 +103,7 @@ class Environment {
   void pace(Conn& source, const Conn& sink) const { want_input(source, !sink.backlog); }
   // To the front of `list`, so that the server that was used last is used next.
   void move_to(Server& server, ServerState state, ServerList& list) const {
+    if (server.dead) return;
     server.list.unlink();
     server.state = state;
     server.since = now();

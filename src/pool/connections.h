@@ -11,9 +11,11 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/secret.h"
+#include "pool/agenda.h"
 #include "pool/catalog/catalog_reading.h"
 #include "pool/host.h"
 #include "pool/login/login_query.h"
@@ -40,8 +42,6 @@
 
 namespace pgdba::pool {
 
-using Hook = boost::intrusive::list_member_hook<boost::intrusive::link_mode<boost::intrusive::auto_unlink>>;
-
 class Recovery;
 struct Pool;
 struct ClientLogin;
@@ -64,14 +64,6 @@ using TimePoint = int64_t;
 // A limit of 0 is none.
 inline bool over(TimePoint since, TimePoint now, std::chrono::microseconds limit) { return limit.count() > 0 && now - since > limit.count(); }
 
-// Why a connection is closed, and the error that its peer receives.
-struct CloseReason {
-  std::string_view sqlstate = "08P01";
-  std::string_view text;
-  std::string_view severity = "FATAL";
-  std::string_view log_text = {};  // for the log, if it differs from `text`
-};
-
 enum class ClientState : uint8_t {
   login,         // up to the end of authentication
   welcome,       // may come in, and waits until the pool knows what a server says at login
@@ -91,6 +83,19 @@ struct Conn {
   Conn(const Conn&) = delete;
   Conn& operator=(const Conn&) = delete;
 
+  // Its held input is presented again at the end of the event.
+  void resume() {
+    if (!std::exchange(resumes, true)) agenda->resumed.push_back(this);
+    agenda->pending = true;
+  }
+  void mark(const CloseReason& reason) {
+    if (std::exchange(dead, true)) return;
+    agenda->closings.push_back({this, std::string(reason.sqlstate), std::string(reason.text), std::string(reason.severity), std::string(reason.log_text)});
+    agenda->pending = true;
+  }
+
+  Agenda* agenda = nullptr;
+  bool resumes = false;
   const bool is_client;
   bool dead = false;     // gone for the core; the object stays until Core::tidy()
   bool backlog = false;  // the shell still holds bytes for it
@@ -128,6 +133,10 @@ struct Readers {
 struct Client : Conn {
   Client();
   ~Client();
+  void close(const CloseReason& reason) {
+    queue.unlink();
+    mark(reason);
+  }
 
   ClientState state = ClientState::login;
   bool session_mode = false;  // keeps the server that it gets until it leaves
@@ -261,6 +270,10 @@ struct LastCheck {
 struct Server : Conn {
   Server();
   ~Server();
+  void close(std::string_view why) {
+    list.unlink();
+    mark({.text = why});
+  }
 
   ServerState state = ServerState::connecting;
   InternalQuery internal_query = InternalQuery::none;
@@ -411,6 +424,13 @@ struct PoolTimes {
 
 // Servers of one database entry under one identity.
 struct Pool {
+  void wake() {
+    if (!std::exchange(woken, true)) agenda->woken.push_back(this);
+    agenda->pending = true;
+  }
+
+  Agenda* agenda = nullptr;
+  bool woken = false;
   Database* database = nullptr;
   std::string user;              // on the server
   const User* user_settings = nullptr;
@@ -446,7 +466,7 @@ struct Pool {
   int to_trade = 0;              // idle servers that may still make room for one at the candidate of a switchover
   uint32_t losses = 0;           // grows when a server of a cluster ends by itself
   bool paused = false;
-  bool serving = false;          // serve_queue() is at work
+  int traded = 0;                // idle servers that have made room, and whose replacements have not been opened
   PoolTimes times;
   Stats stats;
   RecoveryCounters recoveries;

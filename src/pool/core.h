@@ -104,6 +104,12 @@ class Core {
   [[nodiscard]] bool any_paused_or_disabled() const { return state_.paused || !state_.paused_databases.empty() || !state_.disabled_databases.empty(); }
 
  private:
+  class Event;
+  bool settle();  // false: no work was deferred
+  template <class Part>
+  void progress(Part& part);
+
+  int depth_ = 0;  // of nested events
   WorkerState state_;
   ParameterSpace parameters_;
   Environment environment_;

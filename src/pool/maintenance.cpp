@@ -37,7 +37,6 @@ bool Maintenance::timed_out(const Pool* pool, TimePoint since, Micros limit) con
 
 void Maintenance::tick() {
   if (now() < route(Route::primary).upgrade_until) timeouts_from_ = now();
-  use<PrimaryRefusal>().tick();
   // An entry with a forced user and min_pool_size has servers before it has clients.
   for (Database* database : directory_.filled()) {
     if (database->forced_user) use<Registry>().pool_for(*database, *database->forced_user, directory_.settings_of(*database->forced_user));
@@ -59,11 +58,15 @@ void Maintenance::tick_pool(Pool& pool) {
   tick_queues(pool);
   tick_servers(pool);
   tick_assigned(pool);
-  if (!pool.idle.empty() && !pool.waiting.empty()) use<Assignment>().serve_queue(pool);  // a reservation may have expired
+  pool.wake();  // a reservation or a delay may have expired
+}
+
+void Maintenance::fill() {
+  for (const auto& pool : use<Registry>().pools()) fill(*pool);
+}
+
+void Maintenance::fill(Pool& pool) {
   if (pool.catalog.polls) use<CatalogReader>().tick(pool);
-  use<WorkerSharing>().publish(pool);
-  use<Connector>().open_servers(pool);
-  use<LoginChecks>().serve_logins(pool);
   const int least = use<Connector>().min_size(pool);
   if (pool.servers < least && now() >= pool.times.makes_way_until && pool.connecting == 0 && may_assign(pool) && !use<ConnectFailures>().delays_retry(pool) &&
       (pool.clients > 0 || pool.database->forced_user)) {
@@ -75,7 +78,7 @@ void Maintenance::tick_pool(Pool& pool) {
 void Maintenance::close_overdue(ClientQueue& queue, TimePoint from, Micros limit, const CloseReason& reason) {
   for (auto at = queue.begin(); at != queue.end();) {
     if (timed_out(at->pool, std::max(at->request_at, from), limit)) {
-      use<Closer>().close_client(*at, reason);
+      at->close(reason);
       at = queue.begin();
     } else if (!goes_first(*at++)) {
       return;
@@ -97,13 +100,13 @@ void Maintenance::tick_queues(Pool& pool) {
   while (pool.failure && pool.failure->credentials != 0 && !pool.waiting.empty() && may_assign(pool) &&
          over(pool.waiting.front().request_at, now(), kWaitAfterPasswordChange)) {
     const std::string text = "PostgreSQL no longer accepts the password of this session: connect again (" + pool.failure->text + ")";
-    use<Closer>().close_client(pool.waiting.front(), {.sqlstate = "28P01", .text = text});
+    pool.waiting.front().close({.sqlstate = "28P01", .text = text});
   }
   // No server remains that could be released, and new ones cannot log in.
   while (!pool.waiting.empty() && use<ConnectFailures>().fails_fast(pool)) use<ConnectFailures>().fail_fast(pool.waiting.front());
   for (ClientQueue* queue : {&pool.waiting, &pool.sessions, &pool.logins, &pool.replicas}) {
     const bool is_in = queue == &pool.waiting || queue == &pool.sessions;
-    while (state.rejects && !queue->empty()) use<Closer>().close_client(queue->front(), {.sqlstate = is_in ? "08006" : "57P03", .text = why});
+    while (state.rejects && !queue->empty()) queue->front().close({.sqlstate = is_in ? "08006" : "57P03", .text = why});
     if (hold_ends_first && !queue->empty()) {
       // The statement has not been sent. Drivers reconnect after 08006. At login, libpq tries its next host only after 57P03.
       const std::string text = "no primary is available: " + why + " (failover_hold_timeout)";
@@ -111,7 +114,7 @@ void Maintenance::tick_queues(Pool& pool) {
     }
     close_overdue(*queue, 0, wait_limit, {.text = "query_wait_timeout"});
     while (!is_in && !queue->empty() && timed_out(&pool, queue->front().connected_at, settings_.client_login_timeout)) {
-      use<Closer>().close_client(queue->front(), {.text = "client_login_timeout (server down)"});
+      queue->front().close({.text = "client_login_timeout (server down)"});
     }
   }
   // As in PgBouncer, the global query_timeout also applies to waiting clients, and that of a user does not.
@@ -179,11 +182,10 @@ void Maintenance::tick_servers(Pool& pool) {
     }
   }
   for (Server* server : ending) {
-    if (server->dead) continue;
     if (server->login || server->state == ServerState::connecting || server->state == ServerState::login) {
       use<ConnectFailures>().login_failed(*server, {.text = server->close_reason, .sqlstate = "08006", .at = now(), .from_server = false});
     } else {
-      use<Closer>().close_server(*server, server->close_reason.empty() ? "pause mode" : server->close_reason);
+      server->close(server->close_reason.empty() ? "pause mode" : server->close_reason);
     }
   }
 }
@@ -216,7 +218,7 @@ void Maintenance::tick_assigned(Pool& pool) {
   }
   for (auto& [client, why] : over_time) {
     const std::string text(why);  // it may belong to the server that is being closed
-    use<Closer>().close_client(*client, {.text = text});
+    client->close({.text = text});
   }
 }
 
@@ -228,14 +230,14 @@ void Maintenance::tick_clients() {
     Client& client = *at;
     ++at;  // closing removes it from the list
     if (client.state == ClientState::login) {
-      if (timed_out(nullptr, client.connected_at, settings_.client_login_timeout)) use<Closer>().close_client(client, {.text = "client_login_timeout"});
+      if (timed_out(nullptr, client.connected_at, settings_.client_login_timeout)) client.close({.text = "client_login_timeout"});
       else oldest_login_ = std::min(oldest_login_, client.connected_at);
       continue;
     }
     const Micros idle = client.user != nullptr && client.user->client_idle_timeout ? *client.user->client_idle_timeout
                                                                                      : settings_.client_idle_timeout;
     if (client.state == ClientState::idle && over(client.input_at, now(), idle)) {
-      use<Closer>().close_client(client, {.text = "client_idle_timeout"});
+      client.close({.text = "client_idle_timeout"});
     }
   }
 }

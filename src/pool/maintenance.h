@@ -14,12 +14,14 @@ class Maintenance
  public:
   using Component::Component;
   void tick();
+  void fill();
 
  private:
   [[nodiscard]] bool timed_out(const Pool* pool, TimePoint since, Micros limit) const;
   // Closes the clients that have waited for longer than `limit` since their request, or since `from` if that is later.
   void close_overdue(ClientQueue& queue, TimePoint from, Micros limit, const CloseReason& reason);
   void tick_pool(Pool& pool);
+  void fill(Pool& pool);
   void tick_queues(Pool& pool);
   void tick_servers(Pool& pool);
   void tick_assigned(Pool& pool);

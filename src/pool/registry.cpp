@@ -35,6 +35,7 @@ Pool& Registry::pool_for(Database& database, const std::string& server_user, con
     if (at->second->database == &database && at->second->user == server_user) return *at->second;
   }
   auto pool = std::make_unique<Pool>();
+  pool->agenda = &state_.agenda;
   pool->database = &database;
   pool->user = server_user;
   pool->user_settings = user;

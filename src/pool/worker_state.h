@@ -36,6 +36,7 @@ struct RemainingServers {
 
 struct WorkerState {
   TimePoint now = 0;
+  mutable Agenda agenda;
   std::array<RouteState, 4> routes;  // by Route
   bool paused = false;               // all databases
   std::set<std::string, std::less<>> paused_databases, disabled_databases;

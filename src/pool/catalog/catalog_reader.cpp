@@ -228,9 +228,8 @@ void CatalogReader::answered(Server& server) {
   Pool& pool = *server.pool;
   if (Client* client = server.client) {
     use<Assignment>().requeue(*client);
-    use<Assignment>().serve_queue(pool);
   } else if (server.close_when_free) {
-    use<Closer>().close_server(server, server.close_reason);
+    server.close(server.close_reason);
   } else {
     const uint64_t assignments = pool.stats.assignments;
     use<Assignment>().make_idle(server);

@@ -35,7 +35,7 @@ void Admission::admit(Client& client, Pool& pool) {
     client.pool = &pool;
     ++pool.clients;
     host_.log(LogLevel::warning, &client, text + "=" + client.login->untracked_value);
-    return use<Closer>().close_client(client, {.text = text});
+    return client.close({.text = text});
   }
   client.session_mode = pool.mode == PoolMode::session;
   if (client.session_mode) client.session.tracking = Tracking::off;  // its state never moves
@@ -57,8 +57,7 @@ void Admission::admit(Client& client, Pool& pool) {
   want_input(client, false);
   pool.logins.push_back(client);
   use<WorkerSharing>().publish(pool);
-  if (pool.idle.empty() || !pool.welcome.known) use<Connector>().open_servers(pool);
-  use<LoginChecks>().serve_logins(pool);
+  pool.wake();
 }
 
 void Admission::complete_login(Client& client, std::string bytes) {
@@ -99,7 +98,7 @@ void Admission::send_ready(Client& client, std::string bytes) {
   wire::append_ready_for_query(bytes, 'I');
   send(client, bytes);
   want_input(client, true);
-  if (!client.held.empty()) use<Dispatcher>().client_input(client, {});
+  if (!client.held.empty()) client.resume();
 }
 
 void Admission::record_parameters(Server& server) {

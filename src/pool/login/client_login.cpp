@@ -40,7 +40,7 @@ size_t ClientAuthenticator::input(Client& client, std::string_view in) {
       case LoginStage::first_packet: {
         auto packet = wire::parse_first_packet(in.substr(done));
         if (!packet) {
-          use<Closer>().close_client(client, {.text = packet.error().text});
+          client.close({.text = packet.error().text});
           return in.size();
         }
         if (!*packet) return done;
@@ -55,12 +55,12 @@ size_t ClientAuthenticator::input(Client& client, std::string_view in) {
         const wire::Scan scan = wire::read_message(in.substr(done), message, wire::kMaxAuthMessage);
         if (scan == wire::Scan::incomplete) return done;
         if (scan == wire::Scan::invalid || (message.type != wire::frontend::password && message.type != wire::frontend::terminate)) {
-          use<Closer>().close_client(client, {.text = "broken message during login"});
+          client.close({.text = "broken message during login"});
           return in.size();
         }
         done += message.size();
         if (message.type == wire::frontend::terminate) {
-          use<Closer>().close_client(client, {});
+          client.close({});
           return in.size();
         }
         on_password_message(client, message.body);
@@ -83,13 +83,13 @@ bool ClientAuthenticator::first_packet(Client& client, const wire::FirstPacket& 
     case wire::FirstKind::tls_hello: {
       const bool direct = packet.kind == wire::FirstKind::tls_hello;
       if (login.tls_asked) {
-        use<Closer>().close_client(client, {.text = "unexpected request for encryption"});
+        client.close({.text = "unexpected request for encryption"});
         return false;
       }
       login.tls_asked = true;
       const bool accept = directory_.tls_policy(client) == Tls::accept;
       if (direct && !accept) {
-        use<Closer>().close_client(client, {});
+        client.close({});
         return false;
       }
       if (!accept) {
@@ -98,7 +98,7 @@ bool ClientAuthenticator::first_packet(Client& client, const wire::FirstPacket& 
       }
       // Plain bytes behind the request would be taken for encrypted ones.
       if (!direct && more != 0) {
-        use<Closer>().close_client(client, {.text = "received unencrypted data after SSL request"});
+        client.close({.text = "received unencrypted data after SSL request"});
         return false;
       }
       if (!direct) send(client, "S");
@@ -108,7 +108,7 @@ bool ClientAuthenticator::first_packet(Client& client, const wire::FirstPacket& 
     }
     case wire::FirstKind::gssenc_request:
       if (login.gss_asked) {
-        use<Closer>().close_client(client, {.text = "unexpected request for encryption"});
+        client.close({.text = "unexpected request for encryption"});
         return false;
       }
       login.gss_asked = true;
@@ -118,12 +118,12 @@ bool ClientAuthenticator::first_packet(Client& client, const wire::FirstPacket& 
       use<CancelRequests>().cancel_requested(client, packet.cancel);
       return false;
     case wire::FirstKind::protocol_2:
-      use<Closer>().close_client(client, {.text = "old V2 protocol not supported"});
+      client.close({.text = "old V2 protocol not supported"});
       return false;
     case wire::FirstKind::startup: break;
   }
   if (std::string why = directory_.may_begin(client); !why.empty()) {
-    use<Closer>().close_client(client, {.text = why});
+    client.close({.text = why});
     return false;
   }
   read_startup(client, packet);
@@ -140,14 +140,14 @@ bool ClientAuthenticator::begin_login(Client& client) {
   ClientLogin& login = *client.login;
   host_.log(LogLevel::info, &client, "login attempt");
   if (const RouteState& state = route(Route::primary); state.rejects && directory_.follows_cluster(login.database)) {
-    use<Closer>().close_client(client, {.sqlstate = "57P03", .text = state.why});  // libpq then tries its next host
+    client.close({.sqlstate = "57P03", .text = state.why});  // libpq then tries its next host
     return false;
   }
   if (use<PrimaryRefusal>().refuses_login(client)) return false;
   login.method = directory_.method_for(client, login.database, client.user_name);
   switch (login.method) {
-    case Method::reject: use<Closer>().close_client(client, {.sqlstate = "28000", .text = "login rejected"}); return false;
-    case Method::none: use<Closer>().close_client(client, {.sqlstate = "28000", .text = "no authentication method is found"}); return false;
+    case Method::reject: client.close({.sqlstate = "28000", .text = "login rejected"}); return false;
+    case Method::none: client.close({.sqlstate = "28000", .text = "no authentication method is found"}); return false;
     case Method::any: authenticated(client); return false;
     default: break;
   }
@@ -176,7 +176,7 @@ void ClientAuthenticator::secret_found(Client& client, std::optional<Secret> sec
     directory_.remember_password(client.user_name, Secret(password));
     authenticated(client);
   }
-  if (!client.dead && !client.held.empty()) use<Dispatcher>().client_input(client, {});
+  if (!client.held.empty()) client.resume();
 }
 
 bool ClientAuthenticator::request_password(Client& client) {
@@ -189,9 +189,9 @@ bool ClientAuthenticator::request_password(Client& client) {
     if (login.secret) {
       authenticated(client);
     } else {
-      if (login.method == Method::trust && login.queried) use<Closer>().close_client(client, {.text = "no such user"});
-      else if (login.method == Method::trust) use<Closer>().close_client(client, {.sqlstate = "28P01", .text = "\"trust\" authentication failed"});
-      else use<Closer>().close_client(client, {.sqlstate = "28000", .text = "login rejected"});
+      if (login.method == Method::trust && login.queried) client.close({.text = "no such user"});
+      else if (login.method == Method::trust) client.close({.sqlstate = "28P01", .text = "\"trust\" authentication failed"});
+      else client.close({.sqlstate = "28000", .text = "login rejected"});
     }
     return false;
   }
@@ -247,7 +247,7 @@ void ClientAuthenticator::on_password_message(Client& client, std::string_view b
   }
   auto password = wire::parse_password(body);
   if (!password) return wrong_password(client, "");
-  if (password->empty()) return use<Closer>().close_client(client, {.sqlstate = "28P01", .text = "empty password returned by client"});
+  if (password->empty()) return client.close({.sqlstate = "28P01", .text = "empty password returned by client"});
   if (!login.salt.empty()) {
     std::string secret = stored;
     if (!secret.empty() && !wire::is_md5_secret(secret)) secret = wire::md5_secret(secret, client.user_name).value_or("");
@@ -321,14 +321,14 @@ void ClientAuthenticator::derived(Client& client, const Result<wire::ScramKeys>&
     directory_.keep_derived(client.user_name, *login.secret, {login.verifier->challenge, *keys});
     begin_with_keys(client, *keys);
   }
-  if (!client.dead && !client.held.empty()) use<Dispatcher>().client_input(client, {});
+  if (!client.held.empty()) client.resume();
 }
 
 void ClientAuthenticator::wrong_password(Client& client, std::string_view detail) {
   const ClientLogin& login = *client.login;
   const bool by_scram = login.salt.empty() && (login.method == Method::scram || login.method == Method::md5);
   if (by_scram) host_.log(LogLevel::error, &client, std::string(kWrongPassword) + (detail.empty() ? "" : ": ") + std::string(detail));
-  use<Closer>().close_client(client, {.sqlstate = "28P01", .text = by_scram ? kWrongProof : kWrongPassword});
+  client.close({.sqlstate = "28P01", .text = by_scram ? kWrongProof : kWrongPassword});
 }
 
 // The client has authenticated. Errors in the rest of its startup packet can now be reported.
@@ -336,7 +336,7 @@ void ClientAuthenticator::authenticated(Client& client) {
   ClientLogin& login = *client.login;
   if (login.database == "pgbouncer") {
     if (std::string why = directory_.may_use_console(client, login.method != Method::any); !why.empty()) {
-      use<Closer>().close_client(client, {.text = why});
+      client.close({.text = why});
       return;
     }
     client.queue.unlink();
@@ -352,26 +352,26 @@ void ClientAuthenticator::authenticated(Client& client) {
   if (database == nullptr) {
     host_.log(LogLevel::info, &client, "login failed: db=" + login.database + " user=" + client.user_name);
     const std::string text = "no such database: " + login.database;
-    return use<Closer>().close_client(client, {.sqlstate = "3D000", .text = text});
+    return client.close({.sqlstate = "3D000", .text = text});
   }
   if (state_.disabled_databases.contains(database->name)) {
     const std::string text = "database \"" + database->name + "\" is disabled";
-    return use<Closer>().close_client(client, {.text = text});
+    return client.close({.text = text});
   }
   if (login.method == Method::any) {
     if (!database->forced_user) {
       host_.log(LogLevel::error, &client, "auth_type=any requires forced user");
-      return use<Closer>().close_client(client, {.text = "bouncer config error"});
+      return client.close({.text = "bouncer config error"});
     }
     client.user_name = *database->forced_user;  // the client's user name is ignored
   }
   if (!login.refused_parameter.empty()) {
     const std::string text = login.refused_parameter;
-    return use<Closer>().close_client(client, {.text = text});
+    return client.close({.text = text});
   }
   client.user = directory_.settings_of(client.user_name);
   if (std::string why = directory_.admit_client(client, *database); !why.empty()) {
-    return use<Closer>().close_client(client, {.text = why});  // 08P01, as in PgBouncer
+    return client.close({.text = why});  // 08P01, as in PgBouncer
   }
   client.counted = true;
   wire::append_authentication_ok(login.answer);
@@ -382,6 +382,7 @@ void ClientAuthenticator::authenticated(Client& client) {
 
 Client& ClientAuthenticator::accept(void* socket) {
   auto* client = new Client;  // Registry deletes it
+  client->agenda = &state_.agenda;
   client->id = ledger_.new_id();
   client->socket = socket;
   client->connected_at = client->input_at = client->request_at = now();
@@ -394,7 +395,7 @@ Client& ClientAuthenticator::accept(void* socket) {
 
 bool ClientAuthenticator::drop_oldest_login() {
   if (logins_.empty()) return false;
-  use<Closer>().close_client(logins_.front(), {.sqlstate = "53300", .text = "too many connections that have not logged in"});
+  logins_.front().close({.sqlstate = "53300", .text = "too many connections that have not logged in"});
   return true;
 }
 

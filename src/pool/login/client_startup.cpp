@@ -58,7 +58,7 @@ void ClientAuthenticator::read_startup(Client& client, const wire::FirstPacket& 
   const std::string* database = packet.find("database");
   login.database = database == nullptr || database->empty() ? client.user_name : *database;
   if (client.user_name.empty()) {
-    use<Closer>().close_client(client, {.sqlstate = "28000", .text = "no username supplied"});
+    client.close({.sqlstate = "28000", .text = "no username supplied"});
     return;
   }
   if (packet.minor > 0 || !packet.protocol_options.empty()) {

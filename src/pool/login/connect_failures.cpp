@@ -58,7 +58,7 @@ bool ConnectFailures::fails_fast(const Pool& pool) const {
 void ConnectFailures::fail_fast(Client& client) {
   const std::string text =
       "server login has been failing, cached error: " + client.pool->failure->text + " (server_login_retry)";
-  use<Closer>().close_client(client, {.text = text});
+  client.close({.text = text});
 }
 
 void ConnectFailures::login_failed(Server& server, Failure failure) {
@@ -69,7 +69,7 @@ void ConnectFailures::login_failed(Server& server, Failure failure) {
   if (server.arrival.preconnected) {  // no warning: a standby may refuse a login that it accepts as the primary
     pool.to_trade = 0;
     server.arrival.lines.clear();
-    return use<Closer>().close_server(server, "no connection in advance: " + failure.text);
+    return server.close("no connection in advance: " + failure.text);
   }
   if (!failure.from_server) log_attempt(server, LogLevel::warning, failure.text);  // otherwise it has been logged
   server.arrival.failed_as_before = is_logged(pool, server.address + " " + failure.text);
@@ -84,26 +84,24 @@ void ConnectFailures::login_failed(Server& server, Failure failure) {
   if (own != nullptr && refused) {  // this failure affects no other client
     own->server = nullptr;
     server.client = nullptr;
-    use<Closer>().close_server(server, why);
+    server.close(why);
     const bool said = why == kLoginFailed;
     const std::string text = (said ? why + ": " : "") + failure.text;
-    return use<Closer>().close_client(
-        *own, {.sqlstate = failure.sqlstate, .text = text, .log_text = said ? kLoginFailed : std::string_view()});
+    return own->close({.sqlstate = failure.sqlstate, .text = text, .log_text = said ? kLoginFailed : std::string_view()});
   }
   pool.failure = failure;
   if (is_for_readers(pool) && may_be_failover(pool, failure)) use<ReplicaReads>().connect_failed(pool, server.member);
   const TimePoint attempted_at = server.connected_at;
-  use<Closer>().close_server(server, why);
+  server.close(why);
   if (of_route) host_.suspect_leader();
   // A refusal of this user or database applies to all waiting clients, unless another server will become free.
-  if (failure.transient) return;
-  if (!refused || others_serve(pool)) return use<LoginChecks>().serve_logins(pool);
+  if (!refused || others_serve(pool)) return;
   for (ClientQueue* queue : {&pool.waiting, &pool.logins, &pool.replicas}) {
     // The refusal may be outdated for a client that arrived after the attempt began. The next attempt decides, if one
     // is running.
-    const bool retrying = queue == &pool.logins && pool.connecting > 0 && !delays_retry(pool);
+    const bool retrying = queue == &pool.logins && may_assign(pool) && !delays_retry(pool);
     while (!queue->empty() && (!retrying || queue->front().request_at <= attempted_at))
-      use<Closer>().close_client(queue->front(), {.sqlstate = failure.sqlstate, .text = failure.text});
+      queue->front().close({.sqlstate = failure.sqlstate, .text = failure.text});
   }
 }
 

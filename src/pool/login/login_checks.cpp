@@ -176,7 +176,7 @@ void LoginChecks::serve_logins(Pool& pool) {
     return use<WorkerSharing>().publish(pool);
   }
   while (usable && !checking && !pool.idle.empty() && pool.idle.front().close_when_free)
-    use<Closer>().close_server(pool.idle.front(), pool.idle.front().close_reason);  // which opens another one
+    pool.idle.front().close(pool.idle.front().close_reason);  // which opens another one
   const auto queried = [](const Server& server) {
     return server.internal_query == InternalQuery::session || server.internal_query == InternalQuery::catalog;
   };
@@ -247,7 +247,7 @@ void LoginChecks::probe_answered(Server& server, const LoginQuery& query) {
   retire_outdated(*server.pool, server.start->fingerprint);
   if (confirmed && complete) return use<ServerVerifier>().probe_done(server);
   server.pool->times.crowded_at = now();  // its backend counts against connection limits until it has exited
-  use<Closer>().close_server(server, "it has only read the defaults of its role and database");
+  server.close("it has only read the defaults of its role and database");
 }
 
 void LoginChecks::retire_outdated(Pool& pool, const std::string& fingerprint) {
@@ -299,9 +299,9 @@ void LoginChecks::answered(Server& server) {
   };
   if (Client* client = server.client) {
     if (refusal && is_checked_again(*client)) return use<Assignment>().requeue(*client);
-    if (refusal) return use<Closer>().close_client(*client, {.sqlstate = refusal->sqlstate, .text = refusal->message});
+    if (refusal) return client->close({.sqlstate = refusal->sqlstate, .text = refusal->message});
     if (passed) finish(server, *client, *query);
-    return passed && !held(pool) ? use<Assignment>().resume(*client) : use<Assignment>().requeue(*client);
+    return passed && !held(pool) ? client->resume() : use<Assignment>().requeue(*client);
   }
   std::vector<Client*> clients;
   for (Client& client : pool.logins) {
@@ -312,12 +312,11 @@ void LoginChecks::answered(Server& server) {
   for (Client* client : clients) {
     client->queue.unlink();
     if (refusal)
-      use<Closer>().close_client(*client, {.sqlstate = refusal->sqlstate, .text = refusal->message});
+      client->close({.sqlstate = refusal->sqlstate, .text = refusal->message});
     else
       finish(server, *client, *query);
   }
-  if (server.dead) return;
-  if (server.close_when_free) return use<Closer>().close_server(server, server.close_reason);
+  if (server.close_when_free) return server.close(server.close_reason);
   use<Assignment>().make_idle(server);
 }
 

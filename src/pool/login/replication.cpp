@@ -18,7 +18,7 @@ void Replication::admit(Client& client, Pool& pool) {
   client.state = ClientState::welcome;  // `login` is kept for the server's startup packet
   want_input(client, false);
   pool.replicas.push_back(client);
-  open_servers(pool);
+  pool.wake();
 }
 
 void Replication::open_servers(Pool& pool) {

@@ -50,7 +50,7 @@ void ServerKind::rejected(Server& server, std::string_view error_body) {
               "the server is not PostgreSQL (it rejects SELECT 1): login checks, session tracking and "
               "transaction recovery are off for this pool");
   }
-  use<Closer>().close_server(server, "it has only been identified");
+  server.close("it has only been identified");
 }
 
 bool ServerKind::doubts(Server& server, const Failure& failure) {
@@ -59,7 +59,7 @@ bool ServerKind::doubts(Server& server, const Failure& failure) {
       over(server.connected_at, now(), settings_.server_connect_timeout))
     return false;
   pool.access.doubts_server = true;
-  use<Closer>().close_server(server, failure.text);
+  server.close(failure.text);
   return true;
 }
 

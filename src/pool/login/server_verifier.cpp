@@ -52,8 +52,7 @@ void ServerVerifier::verify_answered(Server& server) {
   if (!is_for_readers(*server.pool)) server.starts = starts_of(server.arrival.row);
   std::string why = directory_.judge(server, std::exchange(server.arrival.row, {}));
   if (server.arrival.preconnected)
-    return use<Preconnector>().replace_idle_servers(
-        *server.pool);  // the query only prepared it to answer quickly next time
+    return server.pool->wake();  // the query only prepared it to answer quickly next time
   const bool waited = server.arrival.early;
   server.arrival.early = (why == kNotYetPrimary || why == kNotYetOpen) && !server.replication &&
                          !over(server.arrival.since, now(), kPromotionTakes);
@@ -110,7 +109,7 @@ void ServerVerifier::add_to_pool(Server& server) {
   server.login.reset();
   if (server.start) server.start->parameters = *server.parameters;
   use<Assignment>().make_idle(server);
-  use<Connector>().open_servers(pool);  // for the remaining clients
+  pool.wake();  // for the remaining clients
 }
 
 }  // namespace pgdba::pool

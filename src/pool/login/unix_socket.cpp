@@ -44,7 +44,7 @@ void UnixSocketSwitch::witness_answered(Server& server) {
 void UnixSocketSwitch::fall_back_to_tcp(Server& server, const std::string& why) {
   server.pool->times.tcp_until = now() + kStayWithTcp;
   server.pool->times.crowded_at = now();  // both backends count against connection limits until they have exited
-  use<Closer>().close_server(server, "its unix socket is not used for a minute: " + why);
+  server.close("its unix socket is not used for a minute: " + why);
 }
 
 }  // namespace pgdba::pool

@@ -72,21 +72,21 @@ void CommitConfirmer::back_off(ConfirmationWait& wait) const {
 
 void CommitConfirmer::progress() {
   for (Server* server : open_servers_of(waiting_)) {
-    if (server->dead || server->overlap.confirmed == 0) continue;
+    if (server->overlap.confirmed == 0) continue;
     server->confirmation_list.unlink();
     pace(*server, *server->client);
-    use<Dispatcher>().server_input(*server, {});
+    server->resume();
   }
   for (Server* server : open_servers_of(waiting_)) {
     if (over(server->confirmation_wait.since, now(), inquiry_limit(settings_))) give_up(*server);
   }
   for (Server* helper : open_servers_of(helpers_)) {
-    if (helper->dead || !helper->confirmation || !served_by(*helper).empty()) continue;
+    if (!helper->confirmation || !served_by(*helper).empty()) continue;
     host_.send_cancel(*helper);  // a backend that waits for a standby does not notice a closed connection
-    use<Closer>().close_server(*helper, "no client waits for its confirmation");
+    helper->close("no client waits for its confirmation");
   }
   for (Server* server : open_servers_of(waiting_)) {
-    if (!server->dead && now() >= server->confirmation_wait.retry_at && !has_running_helper(*server))
+    if (now() >= server->confirmation_wait.retry_at && !has_running_helper(*server))
       find_helper(*server);
   }
 }
@@ -112,7 +112,7 @@ bool CommitConfirmer::takes(Server& server) {
     start(server);
     return true;
   }
-  if (server.beyond_limits) use<Closer>().close_server(server, "it was opened to confirm a canceled commit");
+  if (server.beyond_limits) server.close("it was opened to confirm a canceled commit");
   return server.dead;
 }
 
@@ -145,7 +145,7 @@ void CommitConfirmer::read(Server& helper, const wire::Message& message) {
 void CommitConfirmer::answered(Server& helper) {
   const ConfirmationQuery query = std::exchange(*helper.confirmation, {.commits = true, .values = {}});
   if (query.failed || query.values.size() < (query.commits ? 1U : 2U))
-    return use<Closer>().close_server(helper, "could not confirm a canceled commit");
+    return helper.close("could not confirm a canceled commit");
   if (!query.commits && judge_backends(helper, query.values))
     return use<InternalQueries>().start(helper, InternalQuery::confirmation, kSynchronousCommit);
   for (Server* server : served_by(helper)) {
@@ -154,7 +154,7 @@ void CommitConfirmer::answered(Server& helper) {
   }
   helper.confirmation.reset();
   if (!helper.beyond_limits) helper.confirmation_list.unlink();
-  if (helper.close_when_free) return use<Closer>().close_server(helper, helper.close_reason);
+  if (helper.close_when_free) return helper.close(helper.close_reason);
   use<Assignment>().make_idle(helper);
 }
 
@@ -175,7 +175,8 @@ bool CommitConfirmer::judge_backends(Server& helper, const std::vector<std::stri
 }
 
 void CommitConfirmer::give_up(Server& server) {
-  if (!server.dead) use<Closer>().close_client(*server.client, kUnconfirmed);
+  server.confirmation_list.unlink();
+  server.client->close(kUnconfirmed);
 }
 
 }  // namespace pgdba::pool

@@ -26,7 +26,7 @@ bool CommitGuard::stops_write(Server& server, MessageCursor& cursor) {
   use<RelayOutput>().send_batch(client);
   host_.log(LogLevel::warning, &client, "transaction recovery: a repeated read has written, and is rolled back");
   if (client.recovery) client.recovery->distrust_evidence();
-  use<Closer>().close_client(client, kCommitUnknown);
+  client.close(kCommitUnknown);
   return true;
 }
 
@@ -150,7 +150,7 @@ void CommitGuard::forward(Client& client, std::span<const Slice> responses) {
     if (!client.recovery) continue;
     if (const std::string_view fresh = client.recovery->filter(bytes, hash_); !fresh.empty()) send(client, fresh);
   }
-  if (!client.recovery) client.backlog = !host_.send(client, responses);
+  if (!client.recovery && !client.dead) client.backlog = !host_.send(client, responses);
 }
 
 // A long statement can report its progress with notices or rows.

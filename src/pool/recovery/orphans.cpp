@@ -33,7 +33,7 @@ void Orphans::adopt(Server& server, std::string commit) {
   ledger_.give_server(pool);
   commit_when_answered(server);
   use<WorkerSharing>().publish(pool);
-  use<Connector>().open_servers(pool);
+  pool.wake();
 }
 
 bool Orphans::commit_when_answered(Server& server) {
@@ -41,7 +41,7 @@ bool Orphans::commit_when_answered(Server& server) {
   if (!server.requests.empty() || server.ours.hidden != 0) return true;
   wire::append_terminate(server.orphan->commit);
   send(server, server.orphan->commit);
-  close(server, "the transaction of a client that has left is being committed");
+  server.close("the transaction of a client that has left is being committed");
   return false;
 }
 
@@ -50,7 +50,7 @@ bool Orphans::response(Server& server, char type) {
   if (type == wire::backend::notice_response) ++orphan.notices;
   if (type == wire::backend::error_response || type == wire::backend::copy_in_response || orphan.notices > 1 ||
       orphan.output > kUnnoticedOutput) {
-    close(server, kClientLeft);
+    server.close(kClientLeft);
     return false;
   }
   if (server.reset.pipeline.pending()) {
@@ -76,13 +76,12 @@ size_t Orphans::responses(Server& server, std::string_view in) {
     server.orphan->output += message.size();
     if (!response(server, message.type)) return in.size();
   }
-  close(server, kClientLeft);
+  server.close(kClientLeft);
   return in.size();
 }
 
 void Orphans::close(Server& server, std::string_view why) {
   host_.log(LogLevel::info, &server, "closing because: " + std::string(why));
-  server.dead = true;
   server.list.unlink();
   --server.pool->orphans;
   --ledger_.orphans;
@@ -95,7 +94,7 @@ void Orphans::close(Server& server, std::string_view why) {
 void Orphans::tick() {
   const Settings& settings = settings_;
   const Micros limit = settings.query_timeout.count() != 0 ? settings.query_timeout : Micros(1h);
-  while (!servers_.empty() && over(servers_.back().since, now(), limit)) close(servers_.back(), "query timeout");
+  while (!servers_.empty() && over(servers_.back().since, now(), limit)) servers_.back().close("query timeout");
 }
 
 }  // namespace pgdba::pool

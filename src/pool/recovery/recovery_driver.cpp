@@ -80,7 +80,6 @@ bool RecoveryDriver::take_over(Server& server, LossCause cause, std::string_view
     server.close_when_free = true;
     server.close_reason = why;
     use<Assignment>().requeue(client);
-    use<Assignment>().serve_queue(*client.pool);
     return true;
   }
   if (client.recovery && continues_normally(*client.recovery)) accept_repetition(client);
@@ -109,7 +108,7 @@ void RecoveryDriver::server_lost(Server& server, LossCause cause, std::string_vi
     RecoveryCounters& counters = server.pool->recoveries;
     ++(use<Closer>().close_reason_of(server).sqlstate == "08007" ? counters.unknown : counters.disconnected);
   }
-  use<Closer>().close_server(server, why);
+  server.close(why);
 }
 
 void RecoveryDriver::begin(Client& client, LostTransaction lost, std::string_view why) {
@@ -147,7 +146,7 @@ void RecoveryDriver::leave_server(Client& client, std::string_view why) {
   client.session.repeated_reads = 0;
   use<SessionTracker>().count_pins(client, 0);
   use<WorkerSharing>().publish(*client.pool);
-  if (server != nullptr) use<Closer>().close_server(*server, why);
+  if (server != nullptr) server->close(why);
 }
 
 void RecoveryDriver::input(Client& client, std::string_view bytes) {
@@ -179,28 +178,28 @@ bool RecoveryDriver::cancel(Client& client) {
   if (continues_normally(recovery)) {
     accept_repetition(client);
     resume(client);
-    return client.dead;
+    return false;
   }
   if (recovery.verified() && client.server != nullptr) return false;
   if (!recovery.lost().outstanding.empty() || !recovery.progress.input.empty()) recovery.cancel();
   return true;
 }
 
-void RecoveryDriver::close(Client& client, const CloseReason& reason) {
+CloseReason RecoveryDriver::close(Client& client, const CloseReason& reason, std::string& responses) {
   const Recovery& recovery = *client.recovery;
   if (continues_normally(recovery)) {
     accept_repetition(client);
-    return use<Closer>().close_client(client, reason);
+    return reason;
   }
   const bool in_doubt = recovery.in_doubt();
-  if (recovery.completed()) send(client, recovery.lost().withheld + recovery.lost().completion);
+  if (recovery.completed()) responses = recovery.lost().withheld + recovery.lost().completion;
   // Without a text, the client has left or has half a message.
   const bool silent = reason.text.empty() && (!reason.log_text.empty() || recovery.verified());
   const bool lost_again = reason.text.empty() || reason.sqlstate == "08007";
   count(client, in_doubt ? &RecoveryCounters::unknown : &RecoveryCounters::disconnected, "disconnected");
   if (!recovery.verified()) leave_server(client, "its client's transaction was not recovered");
   finish(client);
-  use<Closer>().close_client(client, silent ? reason : in_doubt ? kCommitUnknown : lost_again ? kSessionLost : reason);
+  return silent ? reason : in_doubt ? kCommitUnknown : lost_again ? kSessionLost : reason;
 }
 
 // The primary is available, and other clients have the servers.
@@ -208,16 +207,6 @@ bool RecoveryDriver::waits_behind_others(const Client& client) const {
   const Pool& pool = *client.pool;
   const bool reachable = pool.failure ? pool.failure->sqlstate == "53300" : pool.connecting == 0;
   return client.state == ClientState::waiting && may_assign(pool) && reachable;
-}
-
-void RecoveryDriver::move_ahead(Client& client) {
-  if (client.dead || client.state != ClientState::waiting || !goes_first(client)) return;
-  Pool& pool = *client.pool;
-  client.queue.unlink();
-  pool.waiting.insert(std::ranges::find_if_not(pool.waiting, goes_first), client);
-  use<Assignment>().serve_queue(pool);
-  ConnectionSlots::reconsider(pool);
-  use<Connector>().open_servers(pool);
 }
 
 void RecoveryDriver::progress() {
@@ -230,7 +219,7 @@ void RecoveryDriver::progress() {
     changed = false;
     // Closed clients are freed only afterwards.
     for (Client* client : std::vector(clients_)) {
-      while (client->recovery && advance(*client)) changed = true;
+      while (client->recovery && !client->dead && advance(*client)) changed = true;
     }
   }
 }
@@ -251,12 +240,12 @@ bool RecoveryDriver::advance(Client& client) {
     case Phase::inquiry:
       if (!over(progress.since, now(), inquiry_limit(settings_))) return false;
       if (hold.count() == 0 && client.server == nullptr) return false;
-      use<Closer>().close_client(client, kSessionLost);
+      client.close(kSessionLost);
       return true;
     case Phase::restore:
       if (!run_has_ended(client) && !recovery.run_failed()) return false;
       progress.phase = progress.failure ? Phase::failure : Phase::decide;
-      if (recovery.run_failed()) use<Closer>().close_client(client, kSessionLost);
+      if (recovery.run_failed()) client.close(kSessionLost);
       return true;
     case Phase::repetition: return advance_repetition(client);
     case Phase::failure: return restores(client) || advance_failure(client);
@@ -264,7 +253,7 @@ bool RecoveryDriver::advance(Client& client) {
   }
   if (!run_has_ended(client)) return false;
   if (client.server == nullptr || !client.server->transaction.failed()) {
-    use<Closer>().close_client(client, kSessionLost);
+    client.close(kSessionLost);
     return true;
   }
   client.server->guard.savepoints_lost = true;
@@ -281,12 +270,11 @@ void RecoveryDriver::decide(Client& client) {
   const Recovery::Action action = recovery.next_action();
   if (action == Recovery::Action::inquire) {
     recovery.progress.phase = Phase::inquiry;
-    use<Assignment>().request_server(client, {});
-    return move_ahead(client);
+    return use<Assignment>().request_server(client, {});
   }
   if (action == Recovery::Action::disconnect) {
     const bool stops_script = lost.ignores_errors && recovery.rolled_back();
-    return use<Closer>().close_client(client, recovery.suspected() && !recovery.completed() ? kSuspected
+    return client.close(recovery.suspected() && !recovery.completed() ? kSuspected
                                               : stops_script                                ? kScriptStopped
                                                                                             : kSessionLost);
   }
@@ -314,8 +302,7 @@ void RecoveryDriver::decide(Client& client) {
 void RecoveryDriver::run(Client& client, std::string_view requests) {
   if (client.server != nullptr) client.server->guard.complex = true;
   client.held.append(requests);
-  use<Dispatcher>().client_input(client, {});
-  move_ahead(client);
+  client.resume();
 }
 
 // True: the session's objects are being created.
@@ -367,7 +354,7 @@ bool RecoveryDriver::advance_failure(Client& client) {
     return false;
   }
   if (next == FailedTransaction::Next::disconnect) {
-    use<Closer>().close_client(client, kCommitAfterLoss);
+    client.close(kCommitAfterLoss);
     return true;
   }
   if (next == FailedTransaction::Next::idle) {
@@ -409,8 +396,7 @@ void RecoveryDriver::resume(Client& client) {
   if (client.state == ClientState::waiting || (server != nullptr && server->internal_query != InternalQuery::none))
     return;
   want_input(client, server == nullptr || !server->backlog);
-  if (!client.held.empty()) use<Dispatcher>().client_input(client, {});
-  move_ahead(client);
+  if (!client.held.empty()) client.resume();
 }
 
 bool RecoveryDriver::ends_server(Server& server, const wire::Message& message) {

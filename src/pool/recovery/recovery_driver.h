@@ -33,7 +33,8 @@ class RecoveryDriver : Component<Assignment, Closer, CommitGuard, Dispatcher, In
   bool inquires(Server& server);  // after an assignment; true: it waits for InternalQuery::inquiry
   void inquiry_answered(Server& server);
   bool cancel(Client& client);  // false: its statement is canceled as usual
-  void close(Client& client, const CloseReason& reason);
+  // Returns the reason that the client receives after `responses`.
+  CloseReason close(Client& client, const CloseReason& reason, std::string& responses);
 
   [[nodiscard]] bool idle() const { return clients_.empty(); }
   void progress();  // after each round of events
@@ -43,7 +44,6 @@ class RecoveryDriver : Component<Assignment, Closer, CommitGuard, Dispatcher, In
   void leave_server(Client& client, std::string_view why);
   bool advance(Client& client);
   void decide(Client& client);
-  void move_ahead(Client& client);
   [[nodiscard]] bool waits_behind_others(const Client& client) const;
   void run(Client& client, std::string_view requests);
   bool restores(Client& client);

@@ -97,9 +97,9 @@ void BackendSignals::answered(uint64_t call_id, uint32_t pid, uint32_t backend) 
   call->waits = false;
   Client& caller = *call->caller;
   if (caller.server != nullptr)
-    use<Assignment>().resume(caller);
+    caller.resume();
   else if (caller.state == ClientState::idle)
-    use<Dispatcher>().client_input(caller, {});
+    caller.resume();
 }
 
 void BackendSignals::end_call(const Call& call, bool abandoned) {
@@ -125,8 +125,7 @@ void BackendSignals::hold(Hold request) {
   target->state = ClientState::waiting;
   want_input(*target, false);
   pool.waiting.push_front(*target);
-  use<Assignment>().serve_queue(pool);
-  use<Connector>().open_servers(pool);
+  pool.wake();
 }
 
 void BackendSignals::answer(Hold& hold, uint32_t backend) {

@@ -59,13 +59,13 @@ void CancelRequests::remove_key(const Client& client) {
 void CancelRequests::cancel_requested(Client& requester, wire::CancelKey key) {
   requester.login->stage = LoginStage::cancelling;
   requester.request_at = now();
-  if (key.secret.size() != 4) return use<Closer>().close_client(requester, kFailed);
+  if (key.secret.size() != 4) return requester.close(kFailed);
   if (settings_.peer_id != 0) {
     const int peer = static_cast<int>((key.pid >> 16 & 0xff) | (key.pid >> 8 & 0xff) << 8);
     const auto last = static_cast<uint8_t>(key.secret[3]);
     if (peer != settings_.peer_id) {
       if ((last & kHops) == 0) {
-        return use<Closer>().close_client(requester, {.text = {}, .log_text = "failed to forward cancel request because its TTL was exhausted"});
+        return requester.close({.text = {}, .log_text = "failed to forward cancel request because its TTL was exhausted"});
       }
       key.secret[3] = static_cast<char>(last - 1);
       wait_for_cancel(requester);
@@ -79,7 +79,7 @@ void CancelRequests::cancel_requested(Client& requester, wire::CancelKey key) {
 
 void CancelRequests::cancel(const wire::CancelKey& key, bool ask_others, Client* requester) {
   const auto none = [&](const CloseReason& why) {
-    if (requester != nullptr) use<Closer>().close_client(*requester, why);
+    if (requester != nullptr) requester->close(why);
   };
   if (key.secret.size() != 4) return none(kFailed);
   auto found = keys_.find(static_cast<uint64_t>(key.pid) << 32 | wire::load_u32(key.secret.data()));
@@ -168,7 +168,7 @@ void CancelRequests::cancel_waiting(Client& client) {
   wire::append_ready_for_query(answer, 'I');
   send(client, answer);
   want_input(client, true);
-  if (!client.held.empty()) use<Dispatcher>().client_input(client, {});
+  if (!client.held.empty()) client.resume();
 }
 
 void CancelRequests::cancel_sent(Server& server, bool delivered) {
@@ -181,7 +181,7 @@ void CancelRequests::cancel_sent(Server& server, bool delivered) {
     ++at;  // closing removes it from the list
     if (requester.login->cancels != server.id) continue;
     if (requester.login->cancel_sent) {
-      use<Closer>().close_client(requester, delivered ? kSent : kFailed);
+      requester.close(delivered ? kSent : kFailed);
     } else {
       requester.login->cancel_sent = again = true;
     }
@@ -202,14 +202,14 @@ void CancelRequests::end_cancels(uint64_t server_id) {
   for (auto at = cancelers_.begin(); at != cancelers_.end();) {
     Client& requester = *at;
     ++at;
-    if (requester.login->cancels == server_id) use<Closer>().close_client(requester, kIdle);
+    if (requester.login->cancels == server_id) requester.close(kIdle);
   }
 }
 
 void CancelRequests::peer_cancelled(uint64_t requester_id, bool delivered) {
   for (Client& requester : cancelers_) {
     if (requester.id != requester_id) continue;
-    use<Closer>().close_client(requester, delivered ? kSent : kFailed);
+    requester.close(delivered ? kSent : kFailed);
     return;
   }
 }
@@ -219,7 +219,7 @@ void CancelRequests::tick() {
     Client& requester = *at;
     ++at;
     if (requester.login->cancel_sent || !over(requester.request_at, now(), settings_.cancel_wait_timeout)) continue;
-    use<Closer>().close_client(requester, {.text = {}, .log_text = "cancel_wait_timeout"});
+    requester.close({.text = {}, .log_text = "cancel_wait_timeout"});
   }
 }
 

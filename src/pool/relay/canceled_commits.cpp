@@ -129,7 +129,7 @@ size_t CanceledCommits::forward(Server& server, std::string_view in) {
     run = run.substr(0, take_run(server, run));
     const size_t relayed = use<ResponseRelay>().forward(server, run);
     done += relayed;
-    if (done == in.size() || server.dead) return in.size();
+    if (done == in.size() || server.dead || client->dead) return in.size();
     const bool relays =
         server.client == client && server.internal_query == InternalQuery::none && server.ours.hidden == 0;
     if (relayed < run.size() || !relays) return done;

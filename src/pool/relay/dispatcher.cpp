@@ -41,7 +41,15 @@ void Dispatcher::client_input(Client& client, std::string_view bytes) {
     if (client.server->copying) client.server->copied_at = now();
     done += use<RequestRelay>().forward(client, bytes.substr(done));
   }
-  if (!client.dead) keep_rest(client, joined, bytes, done);
+  keep_rest(client, joined, bytes, done);
+}
+
+void Dispatcher::resume(Conn& conn) {
+  if (conn.dead) return;
+  if (!conn.is_client) return server_input(static_cast<Server&>(conn), {});
+  auto& client = static_cast<Client&>(conn);
+  if (client.server != nullptr && client.server->internal_query == InternalQuery::none) pace(client, *client.server);
+  client_input(client, {});
 }
 
 void Dispatcher::keep_rest(Conn& conn, std::string& joined, std::string_view bytes, size_t done) {
@@ -69,12 +77,12 @@ size_t Dispatcher::idle_input(Client& client, std::string_view in) {
     const char type = in[done];
     const uint32_t length = wire::load_u32(in.data() + done + 1);
     if (length < wire::kMinLength || length > settings_.max_packet_size || !wire::is_frontend_type(type)) {
-      use<Closer>().close_client(client, {.text = "unknown pkt"});
+      client.close({.text = "unknown pkt"});
       return in.size();
     }
     const size_t size = size_t{length} + 1;
     if (type == wire::frontend::terminate) {
-      use<Closer>().close_client(client, {});
+      client.close({});
       return in.size();
     }
     // Left over from a COPY that the server has refused already; PostgreSQL ignores these, too.
@@ -122,17 +130,21 @@ void Dispatcher::server_input(Server& server, std::string_view bytes) {
     done = use<InternalQueries>().responses(server, bytes);
   } else if (server.client != nullptr) {
     if (server.copying) server.copied_at = now();
-    if (server.ours.hidden != 0) [[unlikely]]
+    if (server.ours.hidden != 0) [[unlikely]] {
+      const bool held = server.reset.holds_input;
       done = use<SessionSettings>().hidden_responses(server, bytes);
-    if (!server.dead && server.ours.hidden == 0 && !server.overlap.active())
+      // At once, so that the rest of a pipeline runs on the same server.
+      if (held && !server.reset.holds_input && !server.dead) resume(*server.client);
+    }
+    if (done < bytes.size() && server.ours.hidden == 0 && !server.overlap.active())
       done += use<ResponseRelay>().forward(server, {bytes.data() + done, bytes.size() - done});
     // The relay stops at a warning that activates the overlap.
-    if (done < bytes.size() && server.overlap.active() && !server.dead && server.ours.hidden == 0) [[unlikely]]
+    if (done < bytes.size() && server.overlap.active() && server.ours.hidden == 0) [[unlikely]]
       done += use<CanceledCommits>().forward(server, bytes.substr(done));
   } else {
     done = use<InternalQueries>().idle_responses(server, bytes);
   }
-  if (!server.dead) keep_rest(server, joined, bytes, done);
+  keep_rest(server, joined, bytes, done);
 }
 
 }  // namespace pgdba::pool

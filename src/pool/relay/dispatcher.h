@@ -12,6 +12,7 @@ class Dispatcher : Component<Assignment, CanceledCommits, ClientAuthenticator, C
  public:
   using Component::Component;
   void client_input(Client& client, std::string_view bytes);
+  void resume(Conn& conn);
   void drained(Conn& conn);
   void server_input(Server& server, std::string_view bytes);
 

@@ -75,7 +75,7 @@ void InternalQueries::finished(Server& server) {
     if (held(*server.pool))
       use<Assignment>().requeue(client);
     else
-      use<Assignment>().resume(client);
+      client.resume();
     return;
   }
   if (kind == InternalQuery::handover) return use<SessionReset>().query_answered(server);
@@ -93,7 +93,7 @@ void InternalQueries::finished(Server& server) {
   if (kind == InternalQuery::check) server.check.used = false;
   if (kind == InternalQuery::reset) server.left.unclean = false;
   if (server.close_when_free) {
-    use<Closer>().close_server(server, server.close_reason);
+    server.close(server.close_reason);
     return;
   }
   use<Assignment>().make_idle(server);
@@ -115,16 +115,15 @@ void InternalQueries::failed(Server& server, std::string_view error_body) {
     server.close_when_free = true;
     server.close_reason = why;
     use<Assignment>().requeue(*server.client);
-    use<Assignment>().serve_queue(*server.pool);
   } else if (Client* client = server.client; client != nullptr) {
     // The client is closed first, so that it does not also receive the error for a lost server.
     server.client = nullptr;
     client->server = nullptr;
     const std::string text = "invalid server parameter" + said;
     if (fields) host_.log(LogLevel::warning, &server, "varcache_apply failed: " + std::string(fields->severity) + said);
-    use<Closer>().close_client(*client, {.sqlstate = fields ? fields->sqlstate : "08P01", .text = text});
+    client->close({.sqlstate = fields ? fields->sqlstate : "08P01", .text = text});
   }
-  use<Closer>().close_server(server, why);
+  server.close(why);
 }
 
 size_t InternalQueries::idle_responses(Server& server, std::string_view in) {
@@ -150,7 +149,7 @@ size_t InternalQueries::idle_responses(Server& server, std::string_view in) {
           note_loss(*server.pool);
         }
       }
-      use<Closer>().close_server(server, why);
+      server.close(why);
       return in.size();
     }
     if (in.size() - done < size) return done;
@@ -205,14 +204,14 @@ size_t InternalQueries::responses(Server& server, std::string_view in) {
     const uint32_t length = wire::load_u32(in.data() + done + 1);
     const size_t size = size_t{length} + 1;
     if (length < wire::kMinLength) {
-      use<Closer>().close_server(server, "server sent an invalid message");
+      server.close("server sent an invalid message");
       return in.size();
     }
     if (in.size() - done < size) {
       const bool reads_catalog = server.reading || server.internal_query == InternalQuery::inquiry;
       if (size <= (reads_catalog ? kLargestCatalogRow : kMaxSeen)) return done;
       if (reads_catalog) {
-        use<Closer>().close_server(server, "a definition in the catalog is too large");
+        server.close("a definition in the catalog is too large");
         return in.size();
       }
       if (server.internal_query == InternalQuery::session)
@@ -238,14 +237,14 @@ size_t InternalQueries::responses(Server& server, std::string_view in) {
       if (server.transaction.status() != 'I' && server.internal_query == InternalQuery::inquiry) {
         server.close_when_free = true;
       } else if (server.transaction.status() != 'I') {
-        use<Closer>().close_server(server, "an internal query left a transaction open");
+        server.close("an internal query left a transaction open");
         return in.size();
       }
       // No other response may follow, because it would be attributed to the next request.
       if (done < in.size()) {
         done += idle_responses(server, in.substr(done));
         if (server.dead || done < in.size()) {
-          use<Closer>().close_server(server, "server sent an unexpected message");
+          server.close("server sent an unexpected message");
           return in.size();
         }
       }

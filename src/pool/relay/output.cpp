@@ -7,7 +7,7 @@ namespace pgdba::pool {
 
 void RelayOutput::flush_to_server(Server& server) {
   if (use<Batch>().empty()) return;
-  server.backlog = !host_.send(server, use<Batch>().take());
+  if (!server.dead) server.backlog = !host_.send(server, use<Batch>().take());
   use<Batch>().clear();
   if (server.client != nullptr) pace(*server.client, server);
 }
@@ -50,7 +50,7 @@ void RelayOutput::send_batch(Client& client) {
 void RelayOutput::send_responses(Client& client, Batch& responses) {
   if (client.server != nullptr && (client.recovery || client.server->guard.observes_output()))
     use<CommitGuard>().deliver(client, responses.take());
-  else
+  else if (!client.dead)
     client.backlog = !host_.send(client, responses.take());
   responses.clear();
   if (client.server != nullptr) pace(*client.server, client);

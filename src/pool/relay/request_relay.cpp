@@ -96,7 +96,7 @@ void RequestRelay::flush_and_close(Client& client, const MessageCursor& cursor, 
   use<Batch>().pass(cursor.run, cursor.at);
   use<RelayOutput>().flush_to_server(*client.server);
   use<RelayOutput>().emit_fakes(client);
-  use<Closer>().close_client(client, reason);
+  client.close(reason);
 }
 
 [[gnu::always_inline]] inline Step RequestRelay::take_query(Client& client, MessageCursor& cursor) {

@@ -42,7 +42,7 @@ void ResponseRelay::emit_due(Server& server, MessageCursor& cursor) {
 ResponseRelay::Response ResponseRelay::flush_and_close(Server& server, MessageCursor& cursor, std::string_view why) {
   use<Batch>().pass_before(cursor);
   use<RelayOutput>().send_batch(*server.client);
-  use<Closer>().close_server(server, why);
+  server.close(why);
   return Response::lost;
 }
 
@@ -53,7 +53,7 @@ ResponseRelay::Response ResponseRelay::abandon_block(Server& server, MessageCurs
       .sqlstate = "0A000", .text = "a simple query between Execute and Sync is not supported by this server: the transaction was rolled back"};
   use<Batch>().pass_before(cursor);
   use<RelayOutput>().send_batch(*server.client);
-  use<Closer>().close_client(*server.client, server.requests.size() == 1 ? kNotCommitted : kCommitUnknown);
+  server.client->close(server.requests.size() == 1 ? kNotCommitted : kCommitUnknown);
   return Response::lost;
 }
 
@@ -93,7 +93,7 @@ ResponseRelay::Response ResponseRelay::abandon_block(Server& server, MessageCurs
   } else if (client.pool->mode == PoolMode::statement && assigned_by_transaction) {
     use<Batch>().pass_before(cursor);
     use<RelayOutput>().send_batch(client);
-    use<Closer>().close_client(client, {.text = "transaction blocks not allowed in statement pooling mode"});
+    client.close({.text = "transaction blocks not allowed in statement pooling mode"});
     return Response::lost;
   }
   if (requests.empty()) {
@@ -285,9 +285,9 @@ size_t ResponseRelay::forward(Server& server, std::string_view in) {
   if (response == Response::last) return done + end_transaction(server, {cursor.at, cursor.have()});
   if (response != Response::incomplete && server.naming.stalled && !names_in_doubt(server)) {
     server.naming.stalled = false;
-    use<Assignment>().resume(client);
+    client.resume();
   }
-  return server.dead ? in.size() : done;
+  return done;
 }
 
 // The client has its last response. Returns how much of the input after it has been consumed.
@@ -295,20 +295,19 @@ size_t ResponseRelay::end_transaction(Server& server, std::string_view rest) {
   Client& client = *server.client;
   if ((client.session.pins | use<SessionTracker>().unknown_of(server)) != 0) [[unlikely]] {
     if (client.pass != 0 || !server.requests.certain()) {  // the server cannot be queried
-      use<Closer>().close_client(client, {.sqlstate = "08006", .text = "the state of this session could not be determined"});
+      client.close({.sqlstate = "08006", .text = "the state of this session could not be determined"});
       return rest.size();
     }
     use<SessionTracker>().session_stays(server);
-    return server.dead || rest.empty() ? rest.size() : use<InternalQueries>().responses(server, rest);
+    return rest.empty() ? 0 : use<InternalQueries>().responses(server, rest);
   }
   const bool woken = server.naming.stalled && !names_in_doubt(server);
   // Further messages are for no client.
   use<Assignment>().unlink(server);
   const size_t done = rest.empty() ? 0 : use<InternalQueries>().idle_responses(server, rest);
-  if (server.dead) return rest.size();
   if (done < rest.size()) server.close_when_free = true;  // part of an unsolicited message
   use<Assignment>().release(server);
-  if (woken && !client.dead && !client.held.empty()) use<Dispatcher>().client_input(client, {});
+  if (woken && !client.held.empty()) client.resume();
   return rest.size();
 }
 

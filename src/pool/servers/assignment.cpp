@@ -1,5 +1,6 @@
 #include "pool/servers/assignment.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "pool/catalog/catalog_reader.h"
@@ -11,7 +12,9 @@
 #include "pool/recovery/recovery_driver.h"
 #include "pool/relay/internal_queries.h"
 #include "pool/relay/request_relay.h"
+#include "pool/servers/connection_slots.h"
 #include "pool/servers/connector.h"
+#include "pool/servers/queue_order.h"
 #include "pool/servers/preconnect.h"
 #include "pool/servers/replica_reads.h"
 #include "pool/servers/server_picker.h"
@@ -34,10 +37,22 @@ void Assignment::request_server(Client& client, std::string_view input) {
   if (pool.failure) use<ConnectFailures>().forget_outdated_failure(pool);
   if (pool.failure && use<ConnectFailures>().fails_fast(pool)) return use<ConnectFailures>().fail_fast(client);
   client.state = ClientState::waiting;
-  pool.waiting.push_back(client);
   want_input(client, false);
+  if (goes_first(client)) [[unlikely]] {
+    pool.waiting.insert(std::ranges::find_if_not(pool.waiting, goes_first), client);
+    ConnectionSlots::reconsider(pool);
+    return pool.wake();
+  }
+  pool.waiting.push_back(client);
   use<WorkerSharing>().publish(pool);
   use<Connector>().open_servers(pool);
+}
+
+void Assignment::serve(Pool& pool) {
+  serve_queue(pool);
+  use<Connector>().open_servers(pool);
+  use<LoginChecks>().serve_logins(pool);
+  use<Preconnector>().replace_idle_servers(pool);
 }
 
 // False: there is no idle server, or the client waits while one is checked.
@@ -48,7 +63,7 @@ bool Assignment::assign(Pool& pool, Client& client) {
     if (chosen == nullptr) return false;
     Server& server = *chosen;
     if (server.close_when_free) {
-      use<Closer>().close_server(server, server.close_reason);
+      server.close(server.close_reason);
       continue;
     }
     if (const uint32_t losses = losses_of(pool); server.check.losses != losses && settings_.server_check_query) [[unlikely]] {
@@ -63,7 +78,7 @@ bool Assignment::assign(Pool& pool, Client& client) {
       continue;
     }
     if (server.term < route(pool.database->route).term && settings_.rules.newest_term_only) {
-      use<Closer>().close_server(server, "the primary has moved");
+      server.close("the primary has moved");
       continue;
     }
     link(server, client);
@@ -92,7 +107,7 @@ void Assignment::link(Server& server, Client& client) {
   pool.stats.wait_us += static_cast<uint64_t>(now() - client.request_at);
   if (client.session.greeting.version != pool.welcome.version) [[unlikely]] use<Admission>().report_changes(client);
   if (client.session.role.contradicts(server.role)) [[unlikely]]
-    return use<Closer>().close_client(client, {.sqlstate = "28000", .text = "the role of this session has been dropped: connect again"});
+    return client.close({.sqlstate = "28000", .text = "the role of this session has been dropped: connect again"});
   if (client.recovery && use<RecoveryDriver>().inquires(server)) [[unlikely]] return;
   if (!server.catalog) [[unlikely]] use<CatalogReader>().catalog_of(server);
   if (!client.session.has_baseline && use<CatalogReader>().reads_baseline(server)) return;
@@ -105,24 +120,16 @@ void Assignment::link(Server& server, Client& client) {
   pace(server, client);
 }
 
-void Assignment::resume(Client& client) {
-  if (client.dead || client.server == nullptr || client.server->internal_query != InternalQuery::none) return;
-  pace(client, *client.server);
-  std::string held;
-  held.swap(client.held);
-  const size_t done = use<RequestRelay>().forward(client, held);
-  if (!client.dead && done < held.size()) client.held.assign(held, done);
-}
-
 void Assignment::requeue(Client& client) {
   Server& server = *client.server;
   Pool& pool = *server.pool;
   unlink(server);
   client.state = ClientState::waiting;
   want_input(client, false);
-  pool.waiting.push_front(client);
+  if (!client.dead) pool.waiting.push_front(client);
   use<WorkerSharing>().publish(pool);
   release(server);
+  pool.wake();
 }
 
 void Assignment::unlink(Server& server) {
@@ -157,12 +164,13 @@ void Assignment::release(Server& server) {
 }
 
 void Assignment::recycle(Server& server) {
+  if (server.dead) return;
   server.left.draw = 0;
   server.check.has_served = true;
   if (server.left.exports_snapshot) [[unlikely]] use<ReplicaReads>().snapshot_ended(server);
-  if (server.outdated) return use<Closer>().close_server(server, server.close_reason.empty() ? "the defaults of its role or database have changed" : server.close_reason);
+  if (server.outdated) return server.close(server.close_reason.empty() ? "the defaults of its role or database have changed" : server.close_reason);
   if (server.close_when_free || server.pool->database->server_lifetime.value_or(settings_.server_lifetime).count() == 0) {
-    use<Closer>().close_server(server, server.close_reason.empty() ? "server lifetime over" : server.close_reason);
+    server.close(server.close_reason.empty() ? "server lifetime over" : server.close_reason);
     return;
   }
   if (server.left.unclean) {
@@ -180,6 +188,7 @@ void Assignment::recycle(Server& server) {
 
 void Assignment::make_idle(Server& server) {
   Pool& pool = *server.pool;
+  if (server.dead) return;
   if (!use<CommitConfirmer>().idle() && use<CommitConfirmer>().takes(server)) [[unlikely]] return;
   move_to(server, ServerState::idle, pool.idle);
   if (pool.catalog.polls && use<CatalogReader>().refreshes(server)) return;
@@ -187,15 +196,12 @@ void Assignment::make_idle(Server& server) {
   if (!pool.logins.empty()) [[unlikely]] use<LoginChecks>().serve_logins(pool);
   if (!use<WorkerSharing>().hand_over(pool) && !pool.waiting.empty()) {
     serve_queue(pool);
-    if (!pool.idle.empty() && !pool.waiting.empty() && !pool.serving) use<Connector>().open_servers(pool);
+    if (!pool.idle.empty() && !pool.waiting.empty()) use<Connector>().open_servers(pool);
   }
-  if (pool.to_trade != 0) [[unlikely]] use<Preconnector>().replace_idle_servers(pool);
+  if (pool.to_trade != 0) [[unlikely]] pool.wake();
 }
 
 void Assignment::serve_queue(Pool& pool) {
-  // A client can release its server within this call. The outer loop then assigns it.
-  if (pool.serving) return;
-  pool.serving = true;
   for (auto next = pool.waiting.begin(); next != pool.waiting.end();) {
     Client& client = *next++;
     if (!assign(pool, client)) {
@@ -208,10 +214,9 @@ void Assignment::serve_queue(Pool& pool) {
     }
     client.queue.unlink();
     use<WorkerSharing>().publish(pool);
-    resume(client);
+    if (client.server->internal_query == InternalQuery::none) client.resume();
     next = pool.waiting.begin();
   }
-  pool.serving = false;
   use<WorkerSharing>().publish(pool);
 }
 

@@ -17,8 +17,7 @@ class Assignment : Component<Admission, CatalogReader, Closer, CommitConfirmer, 
   using Component::Component;
   // For a client that has a request and no server: assigns one, or queues the client.
   void request_server(Client& client, std::string_view input);
-  // Forwards the requests that a client sent while it waited for its server.
-  void resume(Client& client);
+  void serve(Pool& pool);  // after Pool::wake()
   // Returns a client to the head of the queue, because its server can no longer be used. None of its requests has been
   // sent.
   void requeue(Client& client);

@@ -84,7 +84,7 @@ bool ConnectionSlots::measured(Server& server) {
   const bool stays =
       server.slot->limit->measured(*server.slot, server.start ? server.start->capacity : std::nullopt, now());
   notify(server.slot->limit);
-  if (!stays) use<Closer>().close_server(server, "it has only counted the connections of its server");
+  if (!stays) server.close("it has only counted the connections of its server");
   return stays;
 }
 
@@ -106,16 +106,12 @@ void ConnectionSlots::notify(const std::shared_ptr<ServerLimit>& limit) {
 
 void ConnectionSlots::serve(ServerLimit& limit) {
   limit.notified[worker_] = false;
-  for (;;) {
-    if (Pool* pool = limit.next_on(worker_)) {
-      reconsider(*pool);
-      use<Connector>().open_servers(*pool, false);
-      if (!waits(*pool)) withdraw(*pool);  // it needs no server any more
-    } else if (Server* server = longest_idle(limit)) {
-      evict(*server);
-    } else {
-      return;
-    }
+  // Each step notifies again.
+  if (Pool* pool = limit.next_on(worker_)) {
+    reconsider(*pool);
+    pool->wake();
+  } else if (Server* server = longest_idle(limit)) {
+    evict(*server);
   }
 }
 
@@ -154,7 +150,7 @@ void ConnectionSlots::evict(Server& server) {
               "max_connections of " + server.address + " leaves this pooler " + std::to_string(*most) +
                   " connections, so its pools take turns");
   }
-  use<Closer>().close_server(server, "evicted for max_connections");
+  server.close("evicted for max_connections");
 }
 
 void ConnectionSlots::tick_pool(Pool& pool) {
@@ -165,8 +161,7 @@ void ConnectionSlots::tick_pool(Pool& pool) {
   SlotRequest& request = *pool.slot_request;
   request.stalled = std::exchange(request.assignments, pool.stats.assignments) == pool.stats.assignments;
   reconsider(pool);
-  use<Connector>().open_servers(pool, false);
-  if (!waits(pool)) withdraw(pool);
+  pool.wake();
 }
 
 void ConnectionSlots::tick() {

@@ -24,6 +24,7 @@ class ConnectionSlots : Component<Closer, Connector, Registry> {
   static void reconsider(Pool& pool) {
     if (pool.slot_request) pool.slot_request->current = false;
   }
+  void withdraw(Pool& pool);
   void arrived(Server& server);
   // False: the server has been closed.
   bool measured(Server& server);
@@ -37,7 +38,6 @@ class ConnectionSlots : Component<Closer, Connector, Registry> {
  private:
   void notify(const std::shared_ptr<ServerLimit>& limit);
   void serve(ServerLimit& limit);
-  void withdraw(Pool& pool);
   bool yields_to_claim(Server& server);
   [[nodiscard]] Server* longest_idle(const ServerLimit& limit) const;
   void evict(Server& server);

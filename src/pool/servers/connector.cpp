@@ -22,9 +22,9 @@ void Connector::make_way(std::string_view server_database) {
     if (pool.database->server_name != server_database) continue;
     pool.times.makes_way_until = now() + kExclusiveAccessWait;
     while (!pool.idle.empty())
-      use<Closer>().close_server(pool.idle.front(), "a command needs exclusive access to the database");
+      pool.idle.front().close("a command needs exclusive access to the database");
     pool.failure.reset();
-    if (pool.servers == 0) pool.welcome.known = false;
+    if (pool.busy.empty() && pool.assigned.empty() && pool.arriving.empty()) pool.welcome.known = false;
     for (ServerList* list : {&pool.busy, &pool.assigned}) {
       for (Server& server : *list) {
         server.close_when_free = true;
@@ -48,7 +48,7 @@ int Connector::give_way(const Crowding& crowding) {
   idle.resize(std::min(idle.size(), static_cast<size_t>(crowding.servers)));
   for (Server* server : idle) {
     server->pool->times.makes_way_until = now() + PoolAccess::kRemembered;  // min_pool_size must not take the slot back
-    use<Closer>().close_server(*server, "evicted for max_connections");
+    server->close("evicted for max_connections");
   }
   return static_cast<int>(idle.size());
 }
@@ -85,7 +85,8 @@ int Connector::reserve_size(const Pool& pool) const {
 
 void Connector::open_servers(Pool& pool, bool may_ask) {
   launch_for_queue(pool, may_ask);
-  if (pool.idle.empty() || pool.waiting.empty() || pool.serving || !may_assign(pool)) return;
+  if (pool.slot_request && !ConnectionSlots::waits(pool)) use<ConnectionSlots>().withdraw(pool);  // it needs no server any more
+  if (pool.idle.empty() || pool.waiting.empty() || !may_assign(pool)) return;
   if (pool.connecting == 0 && !pool.asked && pool.busy.empty()) use<ServerPicker>().use_idle(pool);
 }
 
@@ -140,13 +141,11 @@ void Connector::open_reserve(Pool& pool, int size) {
 }
 
 Ledger::Verdict Connector::launch(Pool& pool, int limit, Evict evict, Client* dedicated) {
-  Ledger::Verdict verdict = ledger_.take_server(pool, limit);
+  const Ledger::Verdict verdict = ledger_.take_server(pool, limit);
   if (verdict == Ledger::Verdict::others_full && evict != Evict::no && evict_for(pool))
-    verdict = ledger_.take_server(pool, limit);
-  if (verdict != Ledger::Verdict::taken && evict == Evict::ours_too && !pool.idle.empty()) {
-    use<Closer>().close_server(pool.idle.back(), "evicted for pool_size");
-    verdict = ledger_.take_server(pool, limit);
-  }
+    pool.wake();  // before the other pool
+  else if (verdict != Ledger::Verdict::taken && evict == Evict::ours_too && !pool.idle.empty())
+    pool.idle.back().close("evicted for pool_size");
   if (verdict != Ledger::Verdict::taken) return verdict;
   const std::string member =
       dedicated == nullptr && is_for_readers(pool) ? ReplicaReads::member_for_new_server(pool) : "";
@@ -172,6 +171,7 @@ Ledger::Verdict Connector::launch(Pool& pool, int limit, Evict evict, Client* de
 
 Server& Connector::add_server(Pool& pool) {
   auto* server = new Server;  // Registry deletes it
+  server->agenda = &state_.agenda;
   server->id = ledger_.new_id();
   server->pool = &pool;
   server->connected_at = server->arrival.since = now();
@@ -198,7 +198,7 @@ bool Connector::evict_for(const Pool& pool) {
     if (oldest == nullptr || candidate.since < oldest->since) oldest = &candidate;
   }
   if (oldest == nullptr) return false;
-  use<Closer>().close_server(*oldest, oldest->pool->database == pool.database ? "evicted for max_db_connections"
+  oldest->close(oldest->pool->database == pool.database ? "evicted for max_db_connections"
                                                                               : "evicted for max_user_connections");
   return true;
 }

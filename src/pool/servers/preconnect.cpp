@@ -33,10 +33,10 @@ bool asks_for_promotion(const Server& server) {
 
 void Preconnector::candidate_changed(Pool& pool) {
   pool.to_trade = 0;
-  for (Server* server : preconnected_servers(pool)) use<Closer>().close_server(*server, "the switchover was canceled");
+  for (Server* server : preconnected_servers(pool)) server->close("the switchover was canceled");
   if (route(pool.database->route).candidate.empty()) return;
   while (!pool.idle.empty() && over(pool.idle.back().since, now(), kUnused))
-    use<Closer>().close_server(pool.idle.back(), "the primary is about to move");
+    pool.idle.back().close("the primary is about to move");
   const auto shared = std::ranges::count_if(pool.assigned, [](const Server& server) {
     return server.client != nullptr && !server.replication && !server.client->session_mode &&
            server.client->session.pins == 0;
@@ -46,10 +46,7 @@ void Preconnector::candidate_changed(Pool& pool) {
 }
 
 void Preconnector::replace_idle_servers(Pool& pool) {
-  while (pool.to_trade > 0 && !pool.idle.empty() && pool.connecting < settings_.connects_at_once && !pool.paused &&
-         !state_.paused) {
-    --pool.to_trade;
-    use<Closer>().close_server(pool.idle.back(), "the primary is about to move");
+  for (; pool.traded > 0; --pool.traded) {
     const std::string& candidate = route(pool.database->route).candidate;
     auto slot = use<ConnectionSlots>().take(pool, candidate, ConnectionSlots::Need::spare);
     if (!slot || ledger_.take_server(pool, use<Connector>().pool_size(pool)) != Ledger::Verdict::taken) continue;
@@ -59,6 +56,10 @@ void Preconnector::replace_idle_servers(Pool& pool) {
     server.member = candidate;
     host_.connect(server);
   }
+  if (pool.to_trade == 0 || pool.idle.empty() || pool.connecting >= settings_.connects_at_once || pool.paused || state_.paused) return;
+  --pool.to_trade;
+  ++pool.traded;
+  pool.idle.back().close("the primary is about to move");
 }
 
 void Preconnector::keep_for_new_leader(Pool& pool) {
@@ -86,7 +87,7 @@ void Preconnector::poll_promotion(Pool& pool, Poll which) {
       resting.push_back(&server);
   }
   for (Server* server : resting) {
-    if (server->dead || !server->arrival.early) continue;
+    if (!server->arrival.early) continue;
     if (settings_.rules.verify_after_promotion)
       use<InternalQueries>().start(*server, InternalQuery::verify, directory_.verify_query(pool));
     else

@@ -21,7 +21,7 @@ bool PrimaryRefusal::refuses_login(Client& client) {
   if (!route(Route::primary).unreachable || state_.paused) return false;
   const std::string& database = client.login->database;  // empty before the startup packet, and for a cancel request
   if (database.empty() || state_.is_paused(database) || !directory_.leads_to_primary(database)) return false;
-  use<Closer>().close_client(client, kLoginRefused);
+  client.close(kLoginRefused);
   return true;
 }
 
@@ -29,36 +29,38 @@ bool PrimaryRefusal::applies_to(const Pool& pool) const {
   return pool.database->route == Route::primary && !pool.paused;
 }
 
-void PrimaryRefusal::tick() {
+void PrimaryRefusal::close_servers() {
   if (!route(Route::primary).unreachable || state_.paused) return;
-  std::vector<Pool*> pools;
   for (const auto& pool : use<Registry>().pools()) {
-    if (applies_to(*pool)) pools.push_back(pool.get());
-  }
-  for (Pool* pool : pools) {
+    if (!applies_to(*pool)) continue;
     close_queues(*pool);
     close_servers(*pool);
-    close_queues(*pool);  // a client whose request had not been sent has returned to its queue
+  }
+}
+
+void PrimaryRefusal::close_clients() {
+  if (!route(Route::primary).unreachable || state_.paused) return;
+  for (const auto& pool : use<Registry>().pools()) {
+    if (applies_to(*pool)) close_queues(*pool);  // a client whose request had not been sent has returned to its queue
   }
   std::vector<Client*> clients;
   for (Client& client : use<Registry>().clients()) {
     if (client.state == ClientState::login || (client.recovery && applies_to(*client.pool))) clients.push_back(&client);
   }
   for (Client* client : clients) {
-    if (client->dead) continue;
     if (client->state == ClientState::login)
       refuses_login(*client);
     else
-      use<Closer>().close_client(*client, kSessionRefused);  // recovery turns this into 08007 for a commit in doubt
+      client->close(kSessionRefused);  // recovery turns this into 08007 for a commit in doubt
   }
 }
 
 void PrimaryRefusal::close_queues(Pool& pool) {
   for (ClientQueue* queue : {&pool.waiting, &pool.sessions}) {
-    while (!queue->empty()) use<Closer>().close_client(queue->front(), kSessionRefused);
+    while (!queue->empty()) queue->front().close(kSessionRefused);
   }
   for (ClientQueue* queue : {&pool.logins, &pool.replicas}) {
-    while (!queue->empty()) use<Closer>().close_client(queue->front(), kLoginRefused);
+    while (!queue->empty()) queue->front().close(kLoginRefused);
   }
 }
 

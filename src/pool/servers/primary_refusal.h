@@ -15,7 +15,8 @@ class PrimaryRefusal : Component<Closer, RecoveryDriver, Registry> {
   // After the startup packet. True: the client has been closed.
   bool refuses_login(Client& client);
   // Closes the server connections to the primary, and the clients that have one or wait for one.
-  void tick();
+  void close_servers();
+  void close_clients();  // when the servers have been closed
 
  private:
   [[nodiscard]] bool applies_to(const Pool& pool) const;

@@ -118,8 +118,7 @@ void ReplicaReads::position_answered(Server& server) {
   if (reader.step == Reader::Step::measure) {
     if (!position && !denied) {
       if (!over(reader.asked_at, now(), settings_.failover_hold_timeout)) return ask(server, true);
-      return use<Closer>().close_client(
-          client, {.sqlstate = "08006", .text = "no member is known to have what this session has read"});
+      return client.close({.sqlstate = "08006", .text = "no member is known to have what this session has read"});
     }
     reader.member = server.member;
     reader.next_move = now() + kNextMove.count();

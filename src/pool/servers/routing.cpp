@@ -30,7 +30,7 @@ void Routing::retire(Route which, const std::function<bool(const Server&)>& keep
         server.close_reason = why;
       }
     }
-    for (Server* server : idle) use<Closer>().close_server(*server, why);
+    for (Server* server : idle) server->close(why);
   }
 }
 
@@ -70,11 +70,9 @@ void Routing::set_route(Route which, RouteState state) {
     }
     pool.readers.known = false;
     if (is_for_readers(pool)) use<ReplicaReads>().reroute(pool);
-    use<Assignment>().serve_queue(pool);
     if (other_candidate) use<Preconnector>().candidate_changed(pool);
-    use<Connector>().open_servers(pool);
     resume_sessions(pool);
-    use<Preconnector>().replace_idle_servers(pool);
+    pool.wake();
   }
 }
 
@@ -96,7 +94,7 @@ void Routing::resume_sessions(Pool& pool) {
   while (!pool.sessions.empty() && !held(pool)) {
     Client& client = pool.sessions.front();
     client.queue.unlink();
-    use<Assignment>().resume(client);
+    client.resume();
   }
 }
 

@@ -141,7 +141,7 @@ void ServerPicker::use_idle(Pool& pool) {
   if (has_server_of(pool, client) && !over(client.request_at, now(), kBeforeReplacement)) return;
   const auto unfit = std::find_if(pool.idle.rbegin(), pool.idle.rend(),
                                   [&](const Server& server) { return !fits(server, client) && !is_reserved(server); });
-  if (unfit != pool.idle.rend()) use<Closer>().close_server(*unfit, "a waiting client needs another server");
+  if (unfit != pool.idle.rend()) unfit->close("a waiting client needs another server");
 }
 
 void ServerPicker::released(Server& server, Client& client) const {
@@ -166,7 +166,7 @@ void ServerPicker::client_closed(const Client& client) {
   Server* last = last_server(client);
   if (last == nullptr || (!is_reserved(*last) && !is_in_use(*last))) return;
   last->left.reserved_until = last->left.in_use_until = 0;
-  use<Assignment>().serve_queue(*client.pool);
+  client.pool->wake();
 }
 
 }  // namespace pgdba::pool

@@ -97,6 +97,7 @@ Transfer WorkerSharing::take_out(Server& server) {
 void WorkerSharing::adopt(Transfer transfer, Pool& pool) {
   Server& server = *transfer.server;
   pool.asked = false;
+  server.agenda = &state_.agenda;
   server.pool = &pool;
   server.parameters = parameters_.intern(std::move(transfer.parameters));
   ++pool.servers;
@@ -108,21 +109,21 @@ void WorkerSharing::adopt(Transfer transfer, Pool& pool) {
     pool.welcome.known = true;
   }
   if (server.term < route(pool.database->route).term) {
-    use<Closer>().close_server(server, "the primary has moved");
+    server.close("the primary has moved");
     return;
   }
   // A command may have arrived during the transfer.
   const bool outdated = server.start && pool.defaults.supersede(server.start->fingerprint, server.connected_at);
   if (outdated || pool.paused || state_.paused || server.connected_at <= pool.times.reconnected_at) {
-    use<Closer>().close_server(server, "database configuration changed");
+    server.close("database configuration changed");
     return;
   }
   if (server.close_when_free || server.outdated) {
-    use<Closer>().close_server(server, server.close_reason);
+    server.close(server.close_reason);
     return;
   }
   use<Assignment>().make_idle(server);
-  if (!pool.waiting.empty()) use<Connector>().open_servers(pool);
+  if (!pool.waiting.empty()) pool.wake();
 }
 
 void WorkerSharing::refused(Pool& pool) {

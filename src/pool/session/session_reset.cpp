@@ -83,13 +83,12 @@ void SessionReset::query_answered(Server& server) {
   if (pool.access.reset == ResetMethod::query) pool.access.reset = ResetMethod::pipeline;
   server.parameters = parameters_.with_own(server.parameters, {});
   use<Assignment>().requeue(*server.client);
-  use<Assignment>().serve_queue(pool);
 }
 
 void SessionReset::query_failed(Server& server, std::string_view error_body) {
   const wire::ErrorFields error = wire::parse_error_response(error_body).value_or(wire::ErrorFields{});
   if (error.sqlstate == "42501") server.pool->access.reset = ResetMethod::discard_all;
-  use<Closer>().close_server(server, std::string(kResetFailed).append(error.message));
+  server.close(std::string(kResetFailed).append(error.message));
 }
 
 // PostgreSQL reports changed parameters only before ReadyForQuery, so an empty Query keeps them from the client.
@@ -129,14 +128,18 @@ bool SessionReset::holds(Client& client, char type) const {
 bool SessionReset::read_response(Server& server, const wire::Message& message) {
   if (message.type == wire::backend::error_response) {
     pipeline_failed(server, message.body);
-  } else if (message.type == wire::backend::ready_for_query) {
-    use<Closer>().close_server(server, "server sent an unexpected ReadyForQuery");
-  } else if (message.type == wire::backend::command_complete && server.reset.pipeline.completed()) {
+    return false;
+  }
+  if (message.type == wire::backend::ready_for_query) {
+    server.close("server sent an unexpected ReadyForQuery");
+    return false;
+  }
+  if (message.type == wire::backend::command_complete && server.reset.pipeline.completed()) {
     --server.ours.hidden;
     server.reset.unnamed.reset();
-    if (std::exchange(server.reset.holds_input, false)) use<Assignment>().resume(*server.client);
+    server.reset.holds_input = false;
   }
-  return !server.dead;
+  return true;
 }
 
 void SessionReset::repeat_elsewhere(Server& server, std::string_view why) {
@@ -149,7 +152,7 @@ void SessionReset::repeat_elsewhere(Server& server, std::string_view why) {
   server.parting.cut_off = std::exchange(client.pass, 0) != 0;
   server.internal_query = InternalQuery::handover;  // none of its client's requests counts as sent
   want_input(client, false);
-  use<Closer>().close_server(server, why);
+  server.close(why);
 }
 
 // PostgreSQL skips the requests that have been sent.
@@ -160,7 +163,7 @@ void SessionReset::pipeline_failed(Server& server, std::string_view error_body) 
   if (server.reset.pipeline.applies_settings() && !interrupted) {
     const std::string notice = drop_rejected_placeholder(parameters_, client.session, error.sqlstate, error.message);
     const std::string text = "invalid server parameter: " + std::string(error.message);
-    if (notice.empty()) return use<Closer>().close_client(client, {.sqlstate = error.sqlstate, .text = text});
+    if (notice.empty()) return client.close({.sqlstate = error.sqlstate, .text = text});
     send(client, notice);
   }
   if (error.severity != "ERROR") note_loss(*server.pool);
@@ -170,7 +173,7 @@ void SessionReset::pipeline_failed(Server& server, std::string_view error_body) 
   if (use<RecoveryDriver>().take_over(server, LossCause::superseded, why)) return;
   const std::string text =
       "the server connection could not be reset (" + std::string(error.message) + "): the statement was not executed";
-  use<Closer>().close_client(client, {.sqlstate = "08006", .text = text});
+  client.close({.sqlstate = "08006", .text = text});
 }
 
 }  // namespace pgdba::pool

@@ -213,12 +213,12 @@ size_t SessionSettings::hidden_responses(Server& server, std::string_view in) {
     const wire::Scan scan = wire::read_message(in.substr(done), message);
     if (scan == wire::Scan::incomplete) return done;
     if (scan == wire::Scan::invalid) {
-      use<Closer>().close_server(server, "server sent an invalid message");
+      server.close("server sent an invalid message");
       return in.size();
     }
     if (server.ours.restoring && message.type == wire::backend::ready_for_query) {
       if (restore_answered(server)) return done;
-      if (server.dead || server.client == nullptr) return in.size();
+      if (server.client->dead) return in.size();
       done += message.size();
       continue;
     }
@@ -261,7 +261,7 @@ bool SessionSettings::preface_answered(Server& server) {
 void SessionSettings::close_unrestored(Client& client, const std::string& reason) {
   const std::string text = "the settings of this session could not be restored (" + reason +
                            "): whether the statement was carried out is not known";
-  use<Closer>().close_client(client, {.sqlstate = "08007", .text = text});
+  client.close({.sqlstate = "08007", .text = text});
 }
 
 }  // namespace pgdba::pool

@@ -401,7 +401,7 @@ void SessionTracker::session_known(Server& server) {
   if (pins != 0) return pin(*client, pins);
   pin(*client, 0);
   use<Assignment>().release(server);
-  if (!client->dead && !client->held.empty()) use<Dispatcher>().client_input(*client, {});
+  if (!client->dead && !client->held.empty()) client->resume();
 }
 
 // A client has left these on the server. DISCARD ALL removes neither a library, a seed nor the size of temp_buffers,
@@ -473,15 +473,15 @@ void SessionTracker::pin(Client& client, uint32_t pins) {
   if (pins == 0) return;
   // A function has pinned it, which could not be refused in advance.
   if (const std::string_view full = (pins & kPins) != 0 ? take_pin_slot(client, ledger_) : ""; !full.empty())
-    return use<Closer>().close_client(client, {.sqlstate = "53300", .text = full});
+    return client.close({.sqlstate = "53300", .text = full});
   if (before == 0) {
     if (client.server != nullptr) client.server->left.texts.recorded = true;  // the survey can change meanwhile
     const bool allowed = !settings_.refuse_pins && pinned_servers(pool) <= use<Connector>().max_pinned(pool);
     host_.log(allowed ? LogLevel::info : LogLevel::warning, &client, "pinned to its server: " + pins_text(pins));
-    use<Connector>().open_servers(pool);
+    pool.wake();
   }
   want_input(client, true);
-  use<Assignment>().resume(client);
+  client.resume();
 }
 
 }  // namespace pgdba::pool

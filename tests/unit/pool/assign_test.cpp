@@ -553,9 +553,9 @@ TEST(PoolAssign, first_come_first_served) {
        > 2: X
        > a: F(08006,server connection lost: the transaction was rolled back)
        > 2! closed
-       > 3! connect
        > 1! closed
        > a! closed
+       > 3! connect
        3! up
        > 3: Q(select 3)
        3: D(c1) C(SELECT 1) Z(I)

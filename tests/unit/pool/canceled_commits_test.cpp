@@ -53,7 +53,7 @@ TEST(PoolCanceledCommit, success_is_passed_on_where_commits_do_not_wait) {
 
 TEST(PoolCanceledCommit, the_outcome_is_unknown_after_the_timeout_or_a_loss) {
   expect_canceled("timeout", kCanceledInsert + kStandbysWait + "tick 31\n> 1: X\n> 2: X\n> a: " + kUnconfirmedError +
-                                 "\n> a! closed\n> 1! closed\n> 2! cancel\n> 2! closed");
+                                 "\n> 2! cancel\n> a! closed\n> 2! closed\n> 1! closed");
   Rig rig;
   rig.run("a! in\n1! up\n" + kCanceledInsert + kStandbysWait);
   EXPECT_TRUE(line_for_a(rig.run("1! lost")).starts_with("F(08007,"));

@@ -90,6 +90,7 @@ class FakePostgres {
           return error("42P05", "prepared statement \"" + name + "\" already exists");
         if (name.empty()) statements_.erase(name);
         if (text.starts_with("unparsable")) return error("42601", "syntax error in " + text);
+        if (name.empty() && status_ == 'E' && text.starts_with("prepare ")) return error("25P02", kAborted);
         statements_[name] = text;
         parsed_in_[name] = schema_;
         wire::append_parse_complete(out_);
@@ -138,7 +139,9 @@ class FakePostgres {
         implicit_ = true;
         auto found = portals_.find(std::string(execute->portal));
         if (found == portals_.end()) return error("34000", "portal does not exist");
-        run(found->second, Copy::extended);
+        const std::string text = found->second;
+        if (text == "COMMIT") portals_.clear();  // of the reset
+        run(text, Copy::extended);
         return;
       }
       case 'S':
@@ -339,7 +342,7 @@ class FakePostgres {
       error("25P02", kAborted, !simple);
       return true;
     }
-    if (text.starts_with("bad")) {
+    if (text.starts_with("bad") || text.starts_with("statement refused")) {
       error("42601", text, !simple);
     } else if (text == "set role clerk" && clerk_dropped_) {
       error("22023", kNoClerk, !simple);
