@@ -1,5 +1,5 @@
 // What a server answers to auth_query, whole and in two pieces: it is ready at the same place, and says the same.
-#include "pooler/auth_answer.h"
+#include "pooler/auth/auth_answer.h"
 
 #include "target.h"
 

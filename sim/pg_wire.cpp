@@ -16,7 +16,7 @@ namespace {
 // The client that a tag or a comment names: "c3-17" is the client c3's.
 std::string_view owner_of(std::string_view tag) { return tag.substr(0, tag.find('-')); }
 
-// "SET name=E'value'", as pool/session/parameters.cpp writes it.
+// "SET name=E'value'", as pool/connection/parameters.cpp writes it.
 bool parse_set(std::string_view sql, std::string_view& name, std::string_view& value) {
   if (!sql.starts_with("SET ")) return false;
   const size_t equals = sql.find("=E'");
@@ -244,8 +244,8 @@ void Session::say_what_it_is() {
 
 // A simple query: statements one after the other, up to the first error.
 void Session::query(const std::string& sql) {
-  if (sql == pool::verify_question()) return say_what_it_is();
-  if (sql.starts_with(pool::verify_question()) && sql.ends_with(pool::kAfterAPause)) {
+  if (sql == pool::verify_sql()) return say_what_it_is();
+  if (sql.starts_with(pool::verify_sql()) && sql.ends_with(pool::kAfterAPause)) {
     stage_ = Stage::busy;
     return world_.events.after(3ms, [self = shared_from_this()] {
       self->pg_.server.run(self->life_, [self] {

@@ -4,9 +4,8 @@
 #include "base/text.h"
 #include "pg_wire.h"
 #include "pool/recovery/commit_guard.h"
-#include "pool/recovery/query_block.h"
 #include "pool/recovery/recovery.h"
-#include "pool/recovery/recovery_driver.h"
+#include "pool/servers/recovery_driver.h"
 #include "wire/pg_build.h"
 #include "world.h"
 

@@ -13,8 +13,8 @@
 #include "base/random.h"
 #include "events.h"
 #include "model/cluster.h"
-#include "pool/settings.h"
 #include "model/names.h"
+#include "pool/connection/settings.h"
 
 namespace pgdba::sim {
 
@@ -167,7 +167,7 @@ struct Plan : Weather, Traffic {
 
 // Ordinary plans, each with a remote site.
 inline constexpr std::string_view kStandbyFocus = "standby";
-// The focus of the pooler's own rules (pool/rules.h).
+// The focus of the pooler's own rules (pool/connection/rules.h).
 inline constexpr std::string_view kPoolFocus = "pool";
 // Poolers with transaction recovery.
 inline constexpr std::string_view kRecoveryFocus = "recovery";

@@ -1,5 +1,5 @@
 // How a simulated pooler learns who leads: etcd's watch with its delays, proofs that it is current, and this pooler's part in
-// a planned switchover. What src/pooler/leader_watch.cpp does with real etcd; the decisions are pool/servers/cluster_state.h, in both.
+// a planned switchover. What src/pooler/cluster/leader_watch.cpp does with real etcd; the decisions are pool/servers/cluster_state.h, in both.
 //
 // Invariant: a copy of the keys is as old as its last proof; a wiped or restored etcd is read anew.
 #pragma once

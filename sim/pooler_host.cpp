@@ -277,7 +277,7 @@ void SimPooler::log(pool::LogLevel, const pool::Conn* about, std::string_view te
 
 // What the pooler promises of every byte of a client that leaves for a server (docs/design/failover.md, section 3, third wall).
 void SimPooler::judge_bytes(const pool::Server& server, Socket& socket) {
-  if (server.dead || server.client == nullptr || server.internal_query != pool::InternalQuery::none || server.pool->database != &primary_) return;
+  if (server.closing() || server.client == nullptr || server.internal_query != pool::InternalQuery::none || server.pool->database != &primary_) return;
   if (server.term < newest_term_) {
     world_.checkers.violate("B", fmt::format("{} sends a client's request to {} of leadership {}, and knows of leadership {}", name_, server.member, server.term,
                                              newest_term_));
@@ -302,12 +302,12 @@ void SimPooler::judge_bytes(const pool::Server& server, Socket& socket) {
 pool::Database* SimPooler::database(std::string_view name) { return name == "rw" ? &primary_ : name == "ro" ? &readers_ : nullptr; }
 
 std::string SimPooler::verify_query(const pool::Pool&) {
-  return settings_.rules.verify_first ? std::string(pool::verify_question()) : std::string();
+  return settings_.rules.verify_first ? std::string(pool::verify_sql()) : std::string();
 }
 
-std::string SimPooler::judge(const pool::Server& server, const std::vector<std::optional<std::string>>& row) {
+std::string SimPooler::verify_result(const pool::Server& server, const std::vector<std::optional<std::string>>& row) {
   const pool::Leadership& leads = follow_.leads();
-  std::string refusal = pool::judge_server(server, row, {.system_identifier = follow_.system_identifier(), .number = follow_.state().number,
+  std::string refusal = pool::verify_server(server, row, {.system_identifier = follow_.system_identifier(), .number = follow_.state().number,
                                                          .term = leads.term, .own_term = leads.own_term, .standby = leads.standby}, settings_.rules);
   if (refusal.empty() && server.pool->database == &primary_ && leads.standby && row[0] == "f") {
     world_.checkers.violate("B", fmt::format("{} accepts the primary {} without knowing its term (G5)", name_, server.member));

@@ -1,6 +1,6 @@
 // A simulated pooler: src/pool's core, the real one, on links, clocks and an etcd that are made up.
 //
-// Stands where src/pooler/worker.cpp and directory.cpp stand in the process: sockets are Streams, the addresses of servers and
+// Stands where src/pooler/workers/worker.cpp and directory.cpp stand in the process: sockets are Streams, the addresses of servers and
 // what may be lent come from PoolerFollow. One worker. What it must never do is checked where bytes leave for a server: a
 // client's bytes go to no server of an older term than the newest it has heard of, and none is lent on an old view or while a
 // switchover drains. It can be stopped for a while, and killed: then it is born again and knows nothing.
@@ -67,7 +67,7 @@ class SimPooler : public pool::Host, public pool::Directory, public pool::Ledger
   void remember(std::string_view, const pool::KnownKeys&) override {}
   pool::Credentials credentials(const pool::Pool&) override { return {}; }
   std::string verify_query(const pool::Pool&) override;
-  std::string judge(const pool::Server& server, const std::vector<std::optional<std::string>>& row) override;
+  std::string verify_result(const pool::Server& server, const std::vector<std::optional<std::string>>& row) override;
   pool::CrashReport crash_report(const std::string&, uint32_t) override { return pool::CrashReport::not_named; }  // no statement causes a crash
   std::string may_use_console(const pool::Client&, bool) override { return "not allowed"; }
   std::string admit_client(const pool::Client&, const pool::Database&) override { return {}; }

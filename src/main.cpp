@@ -18,7 +18,7 @@
 #include "net/helpers.h"
 #include "net/log.h"
 #include "os/executable.h"
-#include "pooler/main.h"
+#include "pooler/process/main.h"
 #include "upgrade/main.h"
 
 namespace {

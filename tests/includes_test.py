@@ -1,7 +1,8 @@
 """The one-way rule: a folder includes only the folders that its row of the architecture names.
 
 Reads every #include "folder/…" below src/ and sim/. Pure folders may also not include Asio, sockets,
-files, threads or clocks of the system. Only src/deploy/ may depend on the kind of a cluster.
+files, threads or clocks of the system. Only src/deploy/ may depend on the kind of a cluster. The subdirectories of
+src/pool/ are layers, too.
 """
 import pathlib
 import re
@@ -31,6 +32,7 @@ MAY = {
     "cli": "ops deploy client backup doctor net os wire model base",
     "sim": "ha pool wire model base",
 }
+POOL_LAYERS = "sql connection catalog session prepared recovery pools login servers relay".split()  # from the bottom; the core is above all
 IMPURE = re.compile(r"#include <(boost/asio|boost/beast|sys/|unistd|fcntl|netinet|arpa|poll|thread|mutex|filesystem|fstream|iostream|ctime|spdlog|libpq)")
 KIND_HEADER = re.compile(r'#include "deploy/(process|compose|server|external|common/local_deployment)[/.]')
 KIND_TEST = re.compile(r"\b(ClusterFile|NodeFile|\w+Deployment)\b|(\.|->)(managed|compose|kind\(\))(?!\w)")
@@ -52,6 +54,12 @@ def depends_on_kind(name, line, of_servers):
     return KIND_HEADER.match(line) or (name.startswith(("src/ops/", "src/cli/")) and names_kind)
 
 
+def pool_layer(path):
+    """For a path below src/, or as an include names it."""
+    parts = path.split("/")
+    return POOL_LAYERS.index(parts[1]) if len(parts) > 2 else len(POOL_LAYERS)
+
+
 def problems(root):
     files = 0
     of_servers = server_names(root)
@@ -66,6 +74,9 @@ def problems(root):
                 found = re.match(r'\s*#include "([a-z_]+)/', line)
                 if found and found[1] not in allowed:
                     yield f'{path.relative_to(root)}:{number}: {folder}/ must not include {found[1]}/'
+                if folder == "pool" and (own := re.match(r'#include "(pool/.*)"', line)):
+                    if pool_layer(own[1]) > pool_layer(str(path.relative_to(root / "src"))):
+                        yield f'{path.relative_to(root)}:{number}: {own[1]} is in a higher layer'
                 if depends_on_kind(str(path.relative_to(root)), line, of_servers):
                     yield f'{path.relative_to(root)}:{number}: use deploy/deployment.h instead of the kind of the cluster: {line.strip()}'
                 if folder in PURE and IMPURE.match(line):

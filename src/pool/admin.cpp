@@ -2,12 +2,7 @@
 
 #include <utility>
 
-#include "pool/closer.h"
-#include "pool/recovery/recovery_driver.h"
-#include "pool/registry.h"
-#include "pool/servers/assignment.h"
-#include "pool/servers/connector.h"
-#include "pool/servers/worker_sharing.h"
+#include "pool/servers/routing.h"
 
 namespace pgdba::pool {
 
@@ -40,8 +35,8 @@ void Admin::retire_servers(Pool& pool, std::string_view why) {
 }
 
 void Admin::retire(Server& server, std::string_view why) {
-  use<Closer>().retire(server, why);
-  if (!server.dead) recall(server, why);
+  server.retire(why);
+  recall(server, why);
 }
 
 // Also for a client that is not pinned yet, because its running transaction may pin it.
@@ -53,15 +48,6 @@ void Admin::recall(Server& server, std::string_view why) {
     recalled_.push_back(server);
 }
 
-bool Admin::is_due_for_recall(const Server& server) {
-  const Client* client = server.client;
-  if (!server.recall.is_linked() || client == nullptr || client->recovery) return false;
-  // The pin for a pending signal ends by itself.
-  return (client->session.pins & ~trace::signaled) != 0 && client->pass == 0 && server.pass == 0 &&
-         server.internal_query == InternalQuery::none && server.ours.hidden == 0 && server.requests.clean() &&
-         server.transaction.status() == 'I';
-}
-
 void Admin::progress() {
   // Closed servers are freed, and thereby leave the list, only afterwards.
   for (Server& server : recalled_) {
@@ -71,25 +57,25 @@ void Admin::progress() {
 
 void Admin::pause(std::string_view database) {
   if (database.empty())
-    use<WorkerState>().paused = true;
+    context_.paused = true;
   else
-    use<WorkerState>().paused_databases.emplace(database);
+    context_.paused_databases.emplace(database);
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {
     Pool& pool = *use<Registry>().pools()[i];
     if (!concerns(pool, database)) continue;
     if (!database.empty()) pool.paused = true;
-    use<WorkerSharing>().publish(pool);
+    publish(pool);
     retire_servers(pool, "pause mode");
   }
 }
 
 bool Admin::resume(std::string_view database) {
   if (database.empty()) {
-    if (!std::exchange(use<WorkerState>().paused, false)) return false;
+    if (!std::exchange(context_.paused, false)) return false;
   } else {
-    auto found = use<WorkerState>().paused_databases.find(database);
-    if (found == use<WorkerState>().paused_databases.end()) return false;
-    use<WorkerState>().paused_databases.erase(found);
+    auto found = context_.paused_databases.find(database);
+    if (found == context_.paused_databases.end()) return false;
+    context_.paused_databases.erase(found);
   }
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {
     Pool& pool = *use<Registry>().pools()[i];
@@ -101,13 +87,13 @@ bool Admin::resume(std::string_view database) {
 }
 
 void Admin::kill(std::string_view database) {
-  if (database.empty()) use<WorkerState>().paused = true;
-  else use<WorkerState>().paused_databases.emplace(database);
+  if (database.empty()) context_.paused = true;
+  else context_.paused_databases.emplace(database);
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {
     Pool& pool = *use<Registry>().pools()[i];
     if (!concerns(pool, database)) continue;
     if (!database.empty()) pool.paused = true;
-    use<WorkerSharing>().publish(pool);
+    publish(pool);
     retire_servers(pool, kRemoved);
   }
   std::vector<Client*> clients;
@@ -171,9 +157,9 @@ void Admin::close_clients(const Database& of, const CloseReason& reason) {
 
 void Admin::set_disabled(std::string_view database, bool disabled) {
   if (disabled) {
-    use<WorkerState>().disabled_databases.emplace(database);
-  } else if (auto found = use<WorkerState>().disabled_databases.find(database); found != use<WorkerState>().disabled_databases.end()) {
-    use<WorkerState>().disabled_databases.erase(found);
+    context_.disabled_databases.emplace(database);
+  } else if (auto found = context_.disabled_databases.find(database); found != context_.disabled_databases.end()) {
+    context_.disabled_databases.erase(found);
   }
 }
 
@@ -190,7 +176,7 @@ RemainingServers Admin::remaining(std::string_view database) const {
 }
 
 void Admin::pause_all(bool paused) {
-  use<WorkerState>().paused = paused;
+  context_.paused = paused;
   if (paused) {
     for (const auto& pool : use<Registry>().pools()) {
       for (Server& server : pool->assigned) {
@@ -213,13 +199,13 @@ void Admin::close_waiting(const CloseReason& reason) {
 }
 
 void Admin::close_all_clients(const CloseReason& reason) {
-  use<WorkerState>().paused = true;  // so that their servers are not assigned again
+  context_.paused = true;  // so that their servers are not assigned again
   for (Client& client : use<Registry>().clients()) client.close(reason);
 }
 
 bool Admin::drop_pool(Pool& pool) {
-  if (pool.woken || pool.clients != 0 || pool.servers != 0 || pool.orphans != 0 || pool.asked || pool.paused || !pool.waiting.empty() || !pool.logins.empty()) return false;
-  use<WorkerSharing>().publish(pool);
+  if (pool.clients != 0 || pool.servers != 0 || pool.orphans != 0 || pool.asked || pool.paused || !pool.waiting.empty() || !pool.logins.empty()) return false;
+  publish(pool);
   if (pool.share != nullptr) ledger_.drop_share(pool);
   use<Registry>().remove(pool);
   return true;

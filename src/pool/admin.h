@@ -7,11 +7,12 @@
 // a switchover, its session is recovered or it is disconnected.
 #pragma once
 
-#include "pool/component.h"
+#include "pool/pools/registry.h"
+#include "pool/servers/recovery_driver.h"
 
 namespace pgdba::pool {
 
-class Admin : Component<Assignment, Closer, Connector, RecoveryDriver, Registry, WorkerSharing, WorkerState> {
+class Admin : Component<RecoveryDriver, Registry> {
  public:
   using Component::Component;
   void pause(std::string_view database);
@@ -31,8 +32,6 @@ class Admin : Component<Assignment, Closer, Connector, RecoveryDriver, Registry,
   bool drop_pool(Pool& pool);                         // false: it is still in use
   void retire(Server& server, std::string_view why);  // its database entry or host name leads elsewhere now
 
-  // True: progress() takes this server from its pinned client at the end of the round.
-  [[nodiscard]] static bool is_due_for_recall(const Server& server);
   [[nodiscard]] bool idle() const { return recalled_.empty(); }
   void progress();
 
@@ -41,9 +40,7 @@ class Admin : Component<Assignment, Closer, Connector, RecoveryDriver, Registry,
   void recall(Server& server, std::string_view why);
 
   // Assigned servers that their clients cannot keep by being pinned.
-  boost::intrusive::list<Server, boost::intrusive::member_hook<Server, Hook, &Server::recall>,
-                         boost::intrusive::constant_time_size<false>>
-      recalled_;
+  ListBy<Server, &Server::recall> recalled_;
 };
 
 }  // namespace pgdba::pool

@@ -1,22 +1,7 @@
 #include "pool/closer.h"
 
 #include "pool/login/client_login.h"
-#include "pool/login/connect_failures.h"
-#include "pool/login/login_checks.h"
-#include "pool/recovery/commit_guard.h"
-#include "pool/recovery/orphans.h"
-#include "pool/recovery/recovery_driver.h"
-#include "pool/registry.h"
-#include "pool/relay/backend_signals.h"
-#include "pool/relay/cancel.h"
-#include "pool/servers/assignment.h"
-#include "pool/servers/connector.h"
-#include "pool/servers/preconnect.h"
-#include "pool/servers/replica_reads.h"
-#include "pool/servers/server_picker.h"
-#include "pool/servers/worker_sharing.h"
-#include "pool/session/pin_slots.h"
-#include "pool/session/session_tracker.h"
+#include "pool/pools/pins.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {
@@ -31,9 +16,8 @@ bool in_the_middle(const Server& server, const Settings& settings) {
 }  // namespace
 
 void Closer::client_gone(Client& client) {
-  if (client.dead) return;
   if (client.server != nullptr && client.server->guard.active()) {
-    if (std::string commit = CommitGuard::held_commit(client); !commit.empty())
+    if (std::string commit = client.server->guard.held_commit(client.server->being_canceled); !commit.empty())
       use<Orphans>().adopt(*client.server, std::move(commit));
   }
   client.close({.text = {}, .log_text = "client unexpected eof"});
@@ -57,42 +41,39 @@ void Closer::close_client(Client& client, CloseReason reason) {
   }
   if (const Slice slice{last.data(), last.size()}; !last.empty()) host_.send(client, {&slice, 1});
   if (client.login) client.login->cancel_sent = reason.log_text == kCancelDelivered;
-  client.queue.unlink();
-  if (client.pool != nullptr) use<WorkerSharing>().publish(*client.pool);
+  client.unlink();
+  if (client.pool != nullptr) publish(*client.pool);
   Server* server = client.server;
   const bool asked = server != nullptr && server->internal_query == InternalQuery::session;
   const bool outstanding =
       server != nullptr && !asked &&
-      (server->ours.hidden != 0 || !server->requests.clean() || server->transaction.status() != 'I' ||
+      (server->hidden_queries != 0 || !server->requests.clean() || server->transaction.status() != 'I' ||
        server->copying || server->internal_query != InternalQuery::none || server->pass != 0 || client.pass != 0);
   // If the pooler generated the last response, the session state has not been queried yet.
   if (server != nullptr)
-    SessionTracker::leave_behind(
-        *server, client.session.pins | (asked || outstanding ? 0 : use<SessionTracker>().unknown_of(*server)));
-  if (client.session.pins != 0) use<SessionTracker>().pin(client, 0);
-  return_pin_slot(client, ledger_);
+    server->session.tracker.leave_behind(client.session.pins() |
+                                         (asked || outstanding ? 0 : server->session.tracker.unknown()));
+  count_pins(client, 0);
   if (client.pool != nullptr) --client.pool->clients;
   if (client.counted) directory_.forget_client(client, *client.pool->database);
   if (client.owns_pid) ledger_.release_pid(static_cast<uint32_t>(client.cancel_key >> 32));
   if (!use<BackendSignals>().idle()) use<BackendSignals>().client_closed(client);
-  use<CancelRequests>().remove_key(client);
-  client.server = nullptr;
+  use<Registry>().remove_key(client);
+  if (server != nullptr) server->detach();
   host_.close(client);
   use<Registry>().free_later(client);
   client.all.unlink();
   if (server == nullptr && client.last_server != 0) use<ServerPicker>().client_closed(client);
   if (server == nullptr) return;
-  server->client = nullptr;
-  server->left.in_use_until = 0;
+  server->reservation.use_until(0);
   server->parting.cut_off = client.pass != 0;
-  if (client.session_mode) server->left.reset_due = true;
-  if (server->dead) return;
+  if (client.session_mode) server->ended_session = true;
   if (asked) {
-    move_to(*server, ServerState::busy, server->pool->busy);  // recycled when it has answered
+    server->move_to(ServerState::busy);  // recycled when it has answered
   } else if (outstanding || client.replication) {
     server->close(reason.text.empty() ? "client disconnect while server was not ready" : reason.text);
   } else {
-    want_input(*server, true);
+    server->want_input(true);
     use<Assignment>().release(*server);
   }
 }
@@ -104,8 +85,7 @@ void Closer::close_server(Server& server, std::string_view why) {
     use<ConnectFailures>().flush_log(server);
     host_.log(LogLevel::info, &server, "closing because: " + std::string(why));
   }
-  if (server.left.exports_snapshot) use<ReplicaReads>().snapshot_ended(server);
-  server.list.unlink();
+  if (server.exports_snapshot) use<ReplicaReads>().snapshot_ended(server);
   use<CancelRequests>().end_cancels(server.id);
   --pool.servers;
   if (server.state == ServerState::connecting || server.state == ServerState::login) --pool.connecting;
@@ -115,7 +95,7 @@ void Closer::close_server(Server& server, std::string_view why) {
   const bool unsent = client != nullptr && (query == InternalQuery::login || query == InternalQuery::position ||
                                             query == InternalQuery::inquiry || query == InternalQuery::catalog ||
                                             query == InternalQuery::handover);
-  server.client = nullptr;
+  server.detach();
   if (client != nullptr && client->pass != 0) server.parting.cut_off = true;
   // After a partial message, Terminate would be read as the rest of it, and could complete a Query.
   if (server.state != ServerState::connecting && server.state != ServerState::login && !server.parting.cut_off) {
@@ -126,43 +106,21 @@ void Closer::close_server(Server& server, std::string_view why) {
   }
   host_.close(server);
   use<Registry>().free_later(server);
-  if (client != nullptr) client->server = nullptr;
-  if (client != nullptr && !client->dead) {
+  if (client != nullptr && !client->closing()) {
     if (client->state == ClientState::welcome)
       pool.replicas.push_back(*client);  // gets another server
     else if (unsent)
       client->state = ClientState::waiting, pool.waiting.push_front(*client);
     else
-      client->close(in_the_middle(server, settings_) ? CloseReason{} : close_reason_of(server));
+      client->close(in_the_middle(server, settings_) ? CloseReason{} : use<RecoveryDriver>().close_reason_of(server));
   }
-  use<WorkerSharing>().publish(pool);
-  if (server.login) use<Preconnector>().poll_promotion(pool, Preconnector::Poll::one);
+  publish(pool);
+  if (server.login) use<ServerVerifier>().poll_promotion(pool, ServerVerifier::Poll::one);
   pool.wake();
   use<Registry>().notify_server_closed();
 }
 
-CloseReason Closer::close_reason_of(const Server& server) const {
-  if (server.parting.said_goodbye) return {};  // the server's own error has been forwarded
-  // A pinned client has a server before it has sent any request.
-  if (server.transaction.may_commit() && !server.requests.clean() && settings_.rules.doubt_is_said)
-    return kCommitUnknown;
-  if (server.transaction.status() != 'I' || !server.requests.empty()) {
-    return {.sqlstate = "08006", .text = "server connection lost: the transaction was rolled back"};
-  }
-  if (server.term < route(server.pool->database->route).term) {
-    return {.sqlstate = "57P01", .text = "the primary has moved, and this session cannot follow it: connect again"};
-  }
-  if (server.recall.is_linked()) {
-    return {.sqlstate = "57P01",
-            .text =
-                "the pooler was paused or reconfigured, and this session cannot move to another server connection: "
-                "connect again"};
-  }
-  return {.sqlstate = "08006", .text = "server conn crashed?"};
-}
-
 void Closer::server_lost(Server& server, std::string_view why) {
-  if (server.dead) return;
   if (server.orphan) return server.close(why);
   if (server.login || server.state == ServerState::connecting) {  // not accepted yet
     use<ConnectFailures>().login_failed(
@@ -170,18 +128,8 @@ void Closer::server_lost(Server& server, std::string_view why) {
     return;
   }
   note_loss(*server.pool);
-  if (!server.input_wanted) return;  // its last messages are unread; the host reports the loss again after them
+  if (!server.wants_input()) return;  // its last messages are unread; the host reports the loss again after them
   use<RecoveryDriver>().server_lost(server, LossCause::closed, why);
-}
-
-void Closer::retire(Server& server, std::string_view why) {
-  if (server.dead) return;
-  if (server.client == nullptr && (server.state != ServerState::busy || server.arrival.preconnected)) {
-    server.close(why);
-    return;
-  }
-  server.close_when_free = true;
-  server.close_reason = why;
 }
 
 }  // namespace pgdba::pool

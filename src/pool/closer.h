@@ -5,28 +5,29 @@
 // transaction was rolled back if it may have committed, and receives no error in the middle of a message.
 #pragma once
 
-#include "pool/component.h"
+#include "pool/pools/registry.h"
+#include "pool/relay/backend_signals.h"
+#include "pool/relay/cancel.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/connect_failures.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/orphans.h"
+#include "pool/servers/recovery_driver.h"
+#include "pool/servers/replica_reads.h"
+#include "pool/servers/server_picker.h"
+#include "pool/servers/server_verifier.h"
 
 namespace pgdba::pool {
 
-inline constexpr CloseReason kCommitUnknown{
-    .sqlstate = "08007", .text = "server connection lost: whether the transaction was committed is not known"};
-// A client that commits a lost transaction after its error has not noticed that error, and must not continue.
-inline constexpr CloseReason kCommitAfterLoss{
-    .sqlstate = "08006", .text = "server connection lost: the transaction was rolled back, and cannot be committed"};
-
-class Closer
-    : Component<Assignment, BackendSignals, CancelRequests, ConnectFailures, Connector, LoginChecks, Orphans,
-                Preconnector, RecoveryDriver, Registry, ReplicaReads, ServerPicker, SessionTracker, WorkerSharing> {
+class Closer : Component<Assignment, BackendSignals, CancelRequests, ConnectFailures, Connector, Orphans,
+                         RecoveryDriver, Registry, ReplicaReads, ServerPicker, ServerVerifier> {
  public:
   using Component::Component;
   void client_gone(Client& client);
+  void server_lost(Server& server, std::string_view why);
+  // At the end of the event in which they were marked for closing.
   void close_client(Client& client, CloseReason reason);
   void close_server(Server& server, std::string_view why);
-  // The error for the client of a lost server. It states only what is certain, and is not sent twice.
-  [[nodiscard]] CloseReason close_reason_of(const Server& server) const;
-  void server_lost(Server& server, std::string_view why);
-  void retire(Server& server, std::string_view why);  // closes it now, or when it is released
 };
 
 }  // namespace pgdba::pool

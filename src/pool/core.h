@@ -1,6 +1,6 @@
 // The pooling core of one worker: a state machine without I/O. Events arrive as calls, and effects leave through Host in the order in which
-// they must happen. Core only owns the components (components.h) and passes each event to one of them, whose header
-// describes the function.
+// they must happen. Core owns the components, passes each event to one of them, whose header describes the function, and then carries out the
+// agenda.
 //
 // Invariants: between two calls no decision is pending, so every server that can be assigned is assigned. No byte of a client is lost,
 // duplicated or delivered to another client. Only recovery.h sends a request again to another server.
@@ -9,7 +9,7 @@
 // closed in it. It calls tick() about three times per second.
 #pragma once
 
-#include "pool/component.h"
+#include "pool/pools/component.h"
 
 namespace pgdba::pool {
 
@@ -26,8 +26,8 @@ class Core {
   Core(const Core&) = delete;
   Core& operator=(const Core&) = delete;
 
-  void set_now(TimePoint now) { state_.now = now; }
-  [[nodiscard]] TimePoint now() const { return state_.now; }
+  void set_now(TimePoint now) { context_.now = now; }
+  [[nodiscard]] TimePoint now() const { return context_.now; }
   void tick();
   void tidy();
 
@@ -63,7 +63,7 @@ class Core {
   void set_route(Route route, RouteState state);
   void retire(Route route, const std::function<bool(const Server&)>& keep, std::string_view why);
   [[nodiscard]] Load load(Route route, std::vector<const Client*>* in_flight = nullptr) const;
-  [[nodiscard]] const RouteState& route(Route route) const { return environment_.route(route); }
+  [[nodiscard]] const RouteState& route(Route route) const { return context_.route(route); }
   [[nodiscard]] bool is_open(Route which) const { return route(which).open && (route(which).fresh_until == 0 || now() < route(which).fresh_until); }
 
   // Other workers.
@@ -79,8 +79,8 @@ class Core {
   Pool* find_pool(std::string_view database, std::string_view user);
   [[nodiscard]] const std::vector<std::unique_ptr<Pool>>& pools() const;
   [[nodiscard]] const ClientList& clients() const;
-  [[nodiscard]] ParameterSpace& parameters() { return parameters_; }
-  [[nodiscard]] const Settings& settings() const { return environment_.settings(); }
+  [[nodiscard]] ParameterSpace& parameters() { return context_.parameters; }
+  [[nodiscard]] const Settings& settings() const { return context_.settings; }
   // `closed` is called whenever a server connection has closed. It must not call the core.
   void watch_servers(std::function<void()> closed);
 
@@ -99,20 +99,22 @@ class Core {
   void close_waiting(const CloseReason& reason);
   void close_all_clients(const CloseReason& reason);
   [[nodiscard]] Remaining remaining(std::string_view database) const;
-  [[nodiscard]] bool paused(std::string_view database) const { return state_.is_paused(database); }
-  [[nodiscard]] bool disabled(std::string_view database) const { return state_.disabled_databases.contains(database); }
-  [[nodiscard]] bool any_paused_or_disabled() const { return state_.paused || !state_.paused_databases.empty() || !state_.disabled_databases.empty(); }
+  [[nodiscard]] bool paused(std::string_view database) const { return context_.is_paused(database); }
+  [[nodiscard]] bool disabled(std::string_view database) const { return context_.disabled_databases.contains(database); }
+  [[nodiscard]] bool any_paused_or_disabled() const { return context_.paused || !context_.paused_databases.empty() || !context_.disabled_databases.empty(); }
 
  private:
+  template <class T>
   class Event;
-  bool settle();  // false: no work was deferred
-  template <class Part>
-  void progress(Part& part);
+  void settle();
+  // Drops the event of a connection that is being closed.
+  template <class T, class Connection, class... Formals, class... Arguments>
+  void deliver(void (T::*handle)(Connection&, Formals...), Connection& conn, Arguments&&... arguments);
+  template <class T>
+  void progress();
 
   int depth_ = 0;  // of nested events
-  WorkerState state_;
-  ParameterSpace parameters_;
-  Environment environment_;
+  Context context_;
   std::unique_ptr<Components> components_;  // not visible here, so that a change to one does not recompile the callers
 };
 

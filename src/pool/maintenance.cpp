@@ -3,22 +3,9 @@
 #include <algorithm>
 #include <string>
 
-#include "pool/catalog/catalog_reader.h"
-#include "pool/closer.h"
-#include "pool/login/connect_failures.h"
-#include "pool/login/login_checks.h"
-#include "pool/prepared/statement_relay.h"
-#include "pool/recovery/commit_guard.h"
-#include "pool/recovery/orphans.h"
-#include "pool/registry.h"
-#include "pool/relay/cancel.h"
-#include "pool/servers/assignment.h"
+#include "pool/pools/login_failures.h"
 #include "pool/servers/cluster_state.h"
-#include "pool/servers/connection_slots.h"
-#include "pool/servers/connector.h"
-#include "pool/servers/primary_refusal.h"
-#include "pool/servers/queue_order.h"
-#include "pool/servers/worker_sharing.h"
+#include "wire/pg_build.h"
 
 namespace pgdba::pool {
 
@@ -26,6 +13,26 @@ namespace {
 
 // How long a client waits for a busy server when new ones cannot log in because the password has changed.
 constexpr Micros kWaitAfterPasswordChange = 2s;
+
+void send_notice(Client& client, const std::string& text) {
+  std::string notice;
+  wire::append_notice(notice, {.severity = "NOTICE", .sqlstate = "00000", .message = text});
+  client.send(notice);
+}
+
+// Prefers the server that has been idle for longest, and one that no client may want for its sequence values.
+void poll_catalog(Pool& pool) {
+  const TimePoint now = pool.context->now;
+  Server* chosen = nullptr;
+  for (Server& server : pool.idle) {
+    if (server.close_when_free || server.reservation.is_firm(now) || now < server.catalog.due_time()) continue;
+    if (chosen == nullptr || !server.reservation.is_reserved(now)) chosen = &server;
+  }
+  if (chosen == nullptr) return;
+  chosen->catalog.refresh();
+  chosen->query_started();
+  publish(pool);
+}
 
 }  // namespace
 
@@ -48,9 +55,7 @@ void Maintenance::tick() {
   use<Orphans>().tick();
   if (now() - swept_at_ > 10'000'000) {
     swept_at_ = now();
-    use<StatementRelay>().sweep();
-    parameters_.sweep();
-    use<CatalogReader>().sweep();
+    use<Registry>().sweep();
   }
 }
 
@@ -66,9 +71,9 @@ void Maintenance::fill() {
 }
 
 void Maintenance::fill(Pool& pool) {
-  if (pool.catalog.polls) use<CatalogReader>().tick(pool);
-  const int least = use<Connector>().min_size(pool);
-  if (pool.servers < least && now() >= pool.times.makes_way_until && pool.connecting == 0 && may_assign(pool) && !use<ConnectFailures>().delays_retry(pool) &&
+  if (pool.catalog.polls) poll_catalog(pool);
+  const int least = min_size(pool);
+  if (pool.servers < least && now() >= pool.times.makes_way_until && pool.connecting == 0 && may_assign(pool) && !delays_retry(pool) &&
       (pool.clients > 0 || pool.database->forced_user)) {
     use<Connector>().launch(pool, least, Connector::Evict::no);
   }
@@ -96,14 +101,14 @@ void Maintenance::tick_queues(Pool& pool) {
   // Both limits apply while the primary moves; the error names the shorter one.
   const Micros hold = settings_.failover_hold_timeout;
   const bool hold_ends_first = moves && hold.count() > 0 && (wait_limit.count() == 0 || hold <= wait_limit);
-  use<ConnectFailures>().forget_outdated_failure(pool);
+  forget_outdated_failure(pool, directory_);
   while (pool.failure && pool.failure->credentials != 0 && !pool.waiting.empty() && may_assign(pool) &&
          over(pool.waiting.front().request_at, now(), kWaitAfterPasswordChange)) {
     const std::string text = "PostgreSQL no longer accepts the password of this session: connect again (" + pool.failure->text + ")";
     pool.waiting.front().close({.sqlstate = "28P01", .text = text});
   }
   // No server remains that could be released, and new ones cannot log in.
-  while (!pool.waiting.empty() && use<ConnectFailures>().fails_fast(pool)) use<ConnectFailures>().fail_fast(pool.waiting.front());
+  while (!pool.waiting.empty() && fails_fast(pool)) fail_fast(pool.waiting.front());
   for (ClientQueue* queue : {&pool.waiting, &pool.sessions, &pool.logins, &pool.replicas}) {
     const bool is_in = queue == &pool.waiting || queue == &pool.sessions;
     while (state.rejects && !queue->empty()) queue->front().close({.sqlstate = is_in ? "08006" : "57P03", .text = why});
@@ -128,15 +133,14 @@ void Maintenance::tick_queues(Pool& pool) {
       if (!due || client.notified || client.own) continue;
       client.notified = true;
       if (now() < state.upgrade_until) {
-        send_error(client, "NOTICE", "00000", "PostgreSQL is being upgraded: the statement is queued");
+        send_notice(client, "PostgreSQL is being upgraded: the statement is queued");
       } else if (moves) {
         const auto most = std::chrono::duration_cast<std::chrono::seconds>(hold_ends_first ? hold : wait_limit).count();
         const std::string what = why == kSwitchover ? "the primary is being moved (" : "no primary is available (";
-        send_error(client, "NOTICE", "00000",
-                   what + why + "): the statement is queued" +
+        send_notice(client, what + why + "): the statement is queued" +
                        (most == 0 ? std::string() : " for at most " + std::to_string(most) + " s"));
       } else {
-        send_error(client, "NOTICE", "00000", "No server connection available in postgres backend, client being queued");
+        send_notice(client, "No server connection available in postgres backend, client being queued");
       }
     }
   }
@@ -145,15 +149,15 @@ void Maintenance::tick_queues(Pool& pool) {
 // Applies the timeouts of servers that have no client.
 void Maintenance::tick_servers(Pool& pool) {
   const Micros lifetime = pool.database->server_lifetime.value_or(settings_.server_lifetime);
-  const int size = use<Connector>().pool_size(pool);
+  const int size = pool_size(pool);
   const Micros spread = lifetime / std::max(1, size);  // so that they do not all expire at once
   std::vector<Server*> ending;
   int ended = 0;
-  int too_many = size == 0 ? 0 : pool.servers - size - use<Connector>().reserve_size(pool);
+  int too_many = size == 0 ? 0 : pool.servers - size - reserve_size(pool);
   for (Server& server : pool.idle) {
-    if (server.close_when_free || pool.paused || state_.paused) {
+    if (server.close_when_free || pool.paused || context_.paused) {
       ending.push_back(&server);
-    } else if (over(server.since, now(), settings_.server_idle_timeout) && pool.servers - static_cast<int>(ending.size()) > use<Connector>().min_size(pool)) {
+    } else if (over(server.since, now(), settings_.server_idle_timeout) && pool.servers - static_cast<int>(ending.size()) > min_size(pool)) {
       server.close_reason = "server idle timeout";
       ending.push_back(&server);
     } else if (over(server.connected_at, now(), lifetime) && ended == 0 && now() - pool.times.lifetime_ended_at >= spread.count()) {
@@ -197,13 +201,13 @@ void Maintenance::tick_assigned(Pool& pool) {
     Client* client = server.client;
     // A replication connection or a session might never release its obsolete server.
     const bool outstanding = !server.requests.empty() || server.transaction.status() != 'I' || server.copying || server.internal_query != InternalQuery::none;
-    const bool obsolete = server.replication || (settings_.server_fast_close && client != nullptr && (client->session_mode || client->session.pins != 0) && !outstanding);
+    const bool obsolete = server.replication || (settings_.server_fast_close && client != nullptr && (client->session_mode || client->session.pins() != 0) && !outstanding);
     if (server.close_when_free && obsolete && client != nullptr) {
       over_time.emplace_back(client, server.close_reason.empty() ? "database configuration changed" : std::string_view(server.close_reason));
       continue;
     }
     if (client == nullptr || client->own) continue;
-    if (!server.guard.withheld.empty()) use<CommitGuard>().release_slow_output(server);
+    server.guard.release_slow_output(client->request_at);
     const User* user = client->user;
     const Micros query = user != nullptr && user->query_timeout ? *user->query_timeout : settings_.query_timeout;
     const Micros idle = user != nullptr && user->idle_transaction_timeout ? *user->idle_transaction_timeout : settings_.idle_transaction_timeout;

@@ -4,17 +4,20 @@
 // without a primary counts against failover_hold_timeout.
 #pragma once
 
-#include "pool/component.h"
+#include "pool/pools/registry.h"
+#include "pool/relay/cancel.h"
+#include "pool/servers/connect_failures.h"
+#include "pool/servers/connection_slots.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/orphans.h"
 
 namespace pgdba::pool {
 
-class Maintenance
-    : Component<Assignment, CancelRequests, CatalogReader, Closer, CommitGuard, ConnectFailures, Connector, LoginChecks,
-                Orphans, PrimaryRefusal, Registry, StatementRelay, WorkerSharing, ConnectionSlots> {
+class Maintenance : Component<CancelRequests, ConnectFailures, ConnectionSlots, Connector, Orphans, Registry> {
  public:
   using Component::Component;
   void tick();
-  void fill();
+  void fill();  // when the connections that tick() has ended are closed
 
  private:
   [[nodiscard]] bool timed_out(const Pool* pool, TimePoint since, Micros limit) const;

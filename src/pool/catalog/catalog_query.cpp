@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "pool/session/parameters.h"
+#include "pool/connection/parameters.h"
 #include "pool/sql/builtin_functions.h"
 #include "pool/sql/parser_dependence.h"
 #include "wire/pg_parse.h"

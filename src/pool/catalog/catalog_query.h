@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "pool/catalog/definitions.h"
+#include "pool/connection/backend.h"
 #include "wire/pg_frame.h"
 
 namespace pgdba::pool {
@@ -19,12 +20,6 @@ namespace pgdba::pool {
 inline constexpr std::string_view kCatalogComment = "/* pgdba catalog */";
 // A row can contain the body of a function.
 inline constexpr size_t kLargestCatalogRow = size_t{16} << 20U;
-
-struct ServerTraits {
-  bool utf8 = false;  // the encoding of the database
-  bool has_transaction_timeout = false;
-  bool has_sql_function_bodies = true;
-};
 
 class CatalogQuery {
  public:

@@ -3,28 +3,16 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/closer.h"
-#include "pool/recovery/commit_guard.h"
-#include "pool/relay/internal_queries.h"
-#include "pool/relay/relay_text.h"
-#include "pool/servers/assignment.h"
-#include "pool/servers/worker_sharing.h"
-#include "pool/session/session_tracker.h"
-
 namespace pgdba::pool {
 
 namespace {
 
-constexpr TimePoint kPollInterval = Catalog::kLifetime / 2, kUseExpected = 30'000'000;
+constexpr TimePoint kUseExpected = 30'000'000;
 constexpr int kMostCatalogQueries = 64;
 
 // Polls take at most 4 % of one connection's time.
 TimePoint poll_interval(const Catalog& catalog) {
-  return std::max(kPollInterval, 25 * catalog.schedule.cost);
-}
-
-bool is_firmly_reserved(const Server& server, TimePoint now) {
-  return server.left.firmly_reserved && now < server.left.reserved_until;
+  return std::max(CatalogReader::kPollInterval, 25 * catalog.schedule.cost);
 }
 
 std::string code_counter(const std::string& database) {
@@ -51,132 +39,109 @@ Survey survey_of(const CatalogReading& reading) {
 }  // namespace
 
 // The primary of a cluster remains the same database when it moves.
-Catalog& CatalogReader::attach(Server& server) {
-  const Database& database = *server.pool->database;
-  std::weak_ptr<Catalog>& known =
-      catalogs_[{database.route == Route::primary ? "" : server.address, database.server_name}];
-  server.catalog = known.lock();
-  if (!server.catalog)
-    known = server.catalog = std::make_shared<Catalog>(ledger_.ddl_count(database.server_name),
-                                                       ledger_.ddl_count(code_counter(database.server_name)));
-  server.pool->catalog.last = server.catalog;
-  return *server.catalog;
+std::shared_ptr<Catalog> Catalogs::of(const Database& database, const std::string& address) {
+  std::weak_ptr<Catalog>& known = all_[{database.route == Route::primary ? "" : address, database.server_name}];
+  std::shared_ptr<Catalog> catalog = known.lock();
+  if (!catalog)
+    known = catalog =
+        std::make_shared<Catalog>(ddl_.of(database.server_name), ddl_.of(code_counter(database.server_name)));
+  return catalog;
 }
 
-void CatalogReader::note_ddl(const Server& server, Ddl ddl) const {
-  const std::string& database = server.pool->database->server_name;
-  if (ddl == Ddl::code) ledger_.ddl_count(code_counter(database)).fetch_add(1, std::memory_order_release);
-  if (ddl != Ddl::none) ledger_.ddl_count(database).fetch_add(1, std::memory_order_release);
+void Catalogs::note_ddl(const std::string& database, Ddl ddl) const {
+  if (ddl == Ddl::code) ddl_.of(code_counter(database)).fetch_add(1, std::memory_order_release);
+  if (ddl != Ddl::none) ddl_.of(database).fetch_add(1, std::memory_order_release);
 }
 
-void CatalogReader::assigned(Server& server) {
-  server.left.texts.recorded = server.pool->catalog.has_calls;
-  server.left.calls.skipped = false;
-  if (server.client->own || !surveys(*server.pool)) return;
-  expect_use(server);
-  const Survey* survey = server.catalog->survey(now());
-  if (survey == nullptr || survey->needs_texts()) server.left.texts.recorded = true;
+void Catalogs::sweep() {
+  std::erase_if(all_, [](const auto& each) { return each.second.expired(); });
 }
 
-void CatalogReader::expect_use(Server& server) {
-  server.pool->catalog.polls = true;
-  catalog_of(server).schedule.needed_until = now() + kUseExpected;
+Catalog& CatalogReader::attach() {
+  pool_->last = catalog_ = pool_->catalogs->of(*pool().database, server_.address);
+  return *catalog_;
 }
 
-TimePoint CatalogReader::due_time(Server& server) {
-  const Catalog& catalog = catalog_of(server);
+bool CatalogReader::reads_baseline() {
+  const Catalog& catalog = current();
+  if (pool().database->route == Route::replica || catalog.known() || catalog.schedule.running || !is_readable())
+    return false;
+  client().want_input(false);
+  refresh();
+  return true;
+}
+
+void CatalogReader::expect_use() {
+  pool_->polls = true;
+  current().schedule.needed_until = now() + kUseExpected;
+}
+
+TimePoint CatalogReader::due_time() {
+  const Catalog& catalog = current();
   const Catalog::Schedule& schedule = catalog.schedule;
-  if (schedule.running || now() >= schedule.needed_until || !is_readable(server) || !may_assign(*server.pool))
+  if (schedule.running || now() >= schedule.needed_until || !is_readable() || !may_assign(pool()))
     return Catalog::kNever;
   return catalog.has_seen_all_ddl() ? schedule.due_at : schedule.rests_until;
 }
 
-// The last client of this server may return at once, so tick() has some time to find another one.
-bool CatalogReader::refreshes(Server& server) {
-  const TimePoint due = due_time(server);
-  if (now() < due || is_firmly_reserved(server, now())) return false;
-  if (server.pool->waiting.empty() && (now() < due + kPollInterval / 2 || now() < server.left.reserved_until))
-    return false;
-  refresh(server);
-  return true;
-}
-
-bool CatalogReader::reads_for_login(Server& server, Client& client) {
+bool CatalogReader::reads_for_login(Greeting& greeting) {
   constexpr TimePoint kRecent = 100'000;
-  Pool& pool = *server.pool;
-  if (std::exchange(client.session.greeting.has_read_catalog, true) || !surveys(pool) || !is_readable(server))
-    return false;
-  const bool first = !pool.catalog.polls;
-  expect_use(server);
-  const Catalog& catalog = *server.catalog;
+  if (std::exchange(greeting.has_read_catalog, true) || !surveys() || !is_readable()) return false;
+  const bool first = !pool_->polls;
+  expect_use();
+  const Catalog& catalog = current();
   const Catalog::Schedule& schedule = catalog.schedule;
   const bool recent = now() < schedule.rests_until ||
                       (catalog.is_current(now()) && now() < schedule.began_at + std::max(kRecent, 50 * schedule.cost));
   if ((recent && !first) || schedule.running || catalog.is_large()) return false;
-  refresh(server);
+  refresh();
   return true;
 }
 
-bool CatalogReader::reads_baseline(Server& server) {
-  Client& client = *server.client;
-  if (use<CommitGuard>().mode_of(client) == RecoveryMode::off || client.recovery) return false;
-  client.session.has_baseline = true;
-  const Catalog& catalog = catalog_of(server);
-  if (server.pool->database->route == Route::replica || catalog.known() || catalog.schedule.running ||
-      !is_readable(server))
-    return false;
-  want_input(client, false);
-  refresh(server);
-  return true;
+bool CatalogReader::reads_definitions(References wanted) {
+  Catalog& catalog = current();
+  reading_ = std::make_unique<CatalogReading>(catalog_, false);
+  reading_->wanted = std::move(wanted);
+  if (!catalog.knows_code(now())) reading_->interim = catalog.interim_definitions(now());
+  if (!read_missing()) reading_.reset();
+  return reading_ != nullptr;
 }
 
-bool CatalogReader::reads_definitions(Server& server, References wanted, uint32_t unknown) {
-  Catalog& catalog = catalog_of(server);
-  server.reading = std::make_unique<CatalogReading>(server.catalog, unknown);
-  server.reading->wanted = std::move(wanted);
-  if (!catalog.knows_code(now())) server.reading->interim = catalog.interim_definitions(now());
-  if (!read_missing(server)) server.reading.reset();
-  return server.reading != nullptr;
-}
-
-void CatalogReader::refresh(Server& server) {
-  Catalog& catalog = *server.catalog;
+void CatalogReader::refresh() {
+  Catalog& catalog = current();
   catalog.schedule.began_at = now();
-  server.reading = std::make_unique<CatalogReading>(server.catalog, 0);
-  server.reading->ddl = catalog.ddl_counts();
-  server.reading->idle_since = server.since;
-  send(server,
-       catalog.known() ? CatalogQuery::for_stamp(server.traits) : CatalogQuery::for_versions(server.traits, {}));
+  reading_ = std::make_unique<CatalogReading>(catalog_, true);
+  reading_->ddl = catalog.ddl_counts();
+  send(catalog.known() ? CatalogQuery::for_stamp(server_.traits) : CatalogQuery::for_versions(server_.traits, {}));
 }
 
 // False: nothing is missing, or the search has to end.
-bool CatalogReader::read_missing(Server& server) {
-  const CatalogReading& reading = *server.reading;
+bool CatalogReader::read_missing() {
+  const CatalogReading& reading = *reading_;
   Reach reach = reach_of_wanted(reading);
-  if (!reading.refreshes()) server.left.calls.reached = std::move(reach.behavior);
-  if (reach.missing.empty() || reading.queries >= kMostCatalogQueries || !is_readable(server)) return false;
-  send(server, CatalogQuery::for_definitions(server.traits, reach.missing));
+  if (!reading.refreshes) reached_ = std::move(reach.behavior);
+  if (reach.missing.empty() || reading.queries >= kMostCatalogQueries || !is_readable()) return false;
+  send(CatalogQuery::for_definitions(server_.traits, reach.missing));
   return true;
 }
 
-void CatalogReader::send(Server& server, CatalogQuery query) {
-  CatalogReading& reading = *server.reading;
+void CatalogReader::send(CatalogQuery query) {
+  CatalogReading& reading = *reading_;
   ++reading.queries;
   reading.query = std::move(query);
-  reading.generation = server.catalog->generation();
-  want_input(server, true);  // also when its client reads slowly
-  use<InternalQueries>().start(server, reading.refreshes() ? InternalQuery::catalog : InternalQuery::session,
-                               reading.query.sql());
+  reading.generation = catalog_->generation();
+  server_.want_input(true);  // also when its client reads slowly
+  server_.send_query(reading.refreshes ? InternalQuery::catalog : InternalQuery::session, reading.query.sql());
 }
 
 // Takes the result of a query. True: the next one has been sent.
-bool CatalogReader::continues(Server& server) {
-  CatalogReading& reading = *server.reading;
-  Catalog& catalog = *server.catalog;
+bool CatalogReader::takes_result() {
+  CatalogReading& reading = *reading_;
+  Catalog& catalog = current();
   Catalog::Schedule& schedule = catalog.schedule;
   CatalogQuery& query = reading.query;
   if (query.only_stamp() && query.stamp != schedule.stamp) {
-    send(server, CatalogQuery::for_versions(server.traits, catalog.versions().total));
+    send(CatalogQuery::for_versions(server_.traits, catalog.versions().total));
     return true;
   }
   if (query.reads_versions()) {
@@ -185,11 +150,11 @@ bool CatalogReader::continues(Server& server) {
     schedule.stamp = query.stamp.value_or(0);
     if (!query.only_stamp() && !query.unchanged()) catalog.replace_versions(std::move(query.versions), now());
     confirm(reading);
-    if (!surveys(*server.pool) || !catalog.needs_survey()) return false;
-    send(server, CatalogQuery::for_survey(server.traits));
+    if (!surveys() || !catalog.needs_survey()) return false;
+    send(CatalogQuery::for_survey(server_.traits));
     return true;
   }
-  if (reading.refreshes() && reading.roots.empty()) {
+  if (reading.refreshes && reading.roots.empty()) {
     reading.roots = std::move(query.definitions);
     for (const auto& [name, root] : reading.roots)
       reading.wanted.insert(reading.wanted.end(), root.read.references.begin(), root.read.references.end());
@@ -198,8 +163,8 @@ bool CatalogReader::continues(Server& server) {
   } else if (reading.generation == catalog.generation()) {
     catalog.add(std::move(query.definitions));
   }
-  if (read_missing(server)) return true;
-  if (reading.refreshes()) {
+  if (read_missing()) return true;
+  if (reading.refreshes) {
     catalog.replace_survey(survey_of(reading));
     confirm(reading);
   }
@@ -216,47 +181,13 @@ void CatalogReader::confirm(const CatalogReading& reading) const {
   schedule.rests_until = now() + 4 * (now() - schedule.began_at);
 }
 
-void CatalogReader::answered(Server& server) {
-  if (const CatalogQuery& query = server.reading->query; query.failed())
-    server.pool->catalog.unreadable_until = now() + (query.denied() ? PoolAccess::kRemembered : Catalog::kLifetime);
-  else if (continues(server))
-    return;
-  const uint32_t unknown = server.reading->unknown;
-  const TimePoint idle_since = server.reading->idle_since;
-  server.reading.reset();
-  if (unknown != 0) return use<SessionTracker>().send_check(server, unknown);
-  Pool& pool = *server.pool;
-  if (Client* client = server.client) {
-    use<Assignment>().requeue(*client);
-  } else if (server.close_when_free) {
-    server.close(server.close_reason);
-  } else {
-    const uint64_t assignments = pool.stats.assignments;
-    use<Assignment>().make_idle(server);
-    // A poll does not postpone server_idle_timeout, nor change the order in which servers are used.
-    const auto own = std::ranges::find_if(pool.idle, [&](const Server& each) { return &each == &server; });
-    if (own == pool.idle.end() || assignments != pool.stats.assignments) return;
-    server.list.unlink();
-    server.since = idle_since;
-    pool.idle.insert(std::ranges::find_if(pool.idle, [&](const Server& each) { return each.since <= idle_since; }),
-                     server);
-  }
-}
-
-// Prefers the server that has been idle for longest, and one that no client may want for its sequence values.
-void CatalogReader::tick(Pool& pool) {
-  Server* chosen = nullptr;
-  for (Server& server : pool.idle) {
-    if (server.close_when_free || is_firmly_reserved(server, now()) || now() < due_time(server)) continue;
-    if (chosen == nullptr || now() >= server.left.reserved_until) chosen = &server;
-  }
-  if (chosen == nullptr) return;
-  refresh(*chosen);
-  use<WorkerSharing>().publish(pool);
-}
-
-void CatalogReader::sweep() {
-  std::erase_if(catalogs_, [](const auto& each) { return each.second.expired(); });
+bool CatalogReader::continues() {
+  if (const CatalogQuery& query = reading_->query; query.failed())
+    pool_->unreadable_until = now() + (query.denied() ? PoolAccess::kRemembered : Catalog::kLifetime);
+  else if (takes_result())
+    return true;
+  reading_.reset();
+  return false;
 }
 
 }  // namespace pgdba::pool

@@ -2,16 +2,8 @@
 
 #include <algorithm>
 
-#include "pool/closer.h"
 #include "pool/login/client_login.h"
-#include "pool/login/connect_failures.h"
-#include "pool/login/login_checks.h"
-#include "pool/login/replication.h"
-#include "pool/login/server_login.h"
-#include "pool/relay/cancel.h"
-#include "pool/relay/dispatcher.h"
-#include "pool/servers/connector.h"
-#include "pool/servers/worker_sharing.h"
+#include "pool/pools/login_failures.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {
@@ -30,49 +22,48 @@ const std::string* value_of(const std::vector<std::pair<std::string, std::string
 }  // namespace
 
 void Admission::admit(Client& client, Pool& pool) {
-  client.session.tracking = tracking_of(pool);
-  if (const std::string text = client.login->untracked; !text.empty() && client.session.tracking == Tracking::off) {
+  client.tracking = tracking_of(pool);
+  if (const std::string text = client.login->untracked; !text.empty() && client.tracking == Tracking::off) {
     client.pool = &pool;
     ++pool.clients;
     host_.log(LogLevel::warning, &client, text + "=" + client.login->untracked_value);
     return client.close({.text = text});
   }
   client.session_mode = pool.mode == PoolMode::session;
-  if (client.session_mode) client.session.tracking = Tracking::off;  // its state never moves
-  client.queue.unlink();
+  if (client.session_mode) client.tracking = Tracking::off;  // its state never moves
+  client.unlink();
   std::string answer = std::move(client.login->answer);
   const bool at_once = !client.replication && pool.welcome.known && !checks_logins(pool);
-  use<ConnectFailures>().forget_outdated_failure(pool);
-  if (!at_once) send(client, answer);
-  if (client.replication) return use<Replication>().admit(client, pool);
-  client.login.reset();
+  forget_outdated_failure(pool, directory_);
+  if (!at_once) client.send(answer);
+  if (!client.replication) client.login.reset();  // otherwise its server needs the startup packet
   client.pool = &pool;
-  client.rewrite = !client.session_mode && settings_.max_prepared_statements > 0;
+  client.rewrite = !client.replication && !client.session_mode && settings_.max_prepared_statements > 0;
   client.request_at = now();
   ++pool.clients;
   ++pool.stats.logins;
   if (at_once) return complete_login(client, std::move(answer));
-  if (use<ConnectFailures>().fails_fast(pool)) return use<ConnectFailures>().fail_fast(client);
+  if (fails_fast(pool)) return fail_fast(client);
   client.state = ClientState::welcome;
-  want_input(client, false);
-  pool.logins.push_back(client);
-  use<WorkerSharing>().publish(pool);
+  client.want_input(false);
+  (client.replication ? pool.replicas : pool.logins).push_back(client);
+  publish(pool);
   pool.wake();
 }
 
 void Admission::complete_login(Client& client, std::string bytes) {
   Pool& pool = *client.pool;
-  if (!is_postgresql(pool)) client.session.tracking = Tracking::off;
-  if (tracking_of(pool) != Tracking::off) client.session.startup = parameters_.unreported_as_own(pool.welcome.defaults, client.session.startup);
-  else client.session.startup = parameters_.without(client.session.startup, "extra_float_digits");
-  client.session.parameters = parameters_.overlay_known(pool.welcome.defaults, client.session.startup);
-  client.session.greeting.unproved = client.session.parameters != pool.welcome.defaults;
-  client.session.greeting.version = pool.welcome.version;
-  if (pool.welcome.told_to != client.session.parameters) {  // most clients of a pool have the same startup parameters
-    pool.welcome.told_to = client.session.parameters;
+  if (!is_postgresql(pool)) client.tracking = Tracking::off;
+  if (tracking_of(pool) != Tracking::off) client.startup = parameters_.unreported_as_own(pool.welcome.defaults, client.startup);
+  else client.startup = parameters_.without(client.startup, "extra_float_digits");
+  client.parameters = parameters_.overlay_known(pool.welcome.defaults, client.startup);
+  client.greeting.unproved = client.parameters != pool.welcome.defaults;
+  client.greeting.version = pool.welcome.version;
+  if (pool.welcome.told_to != client.parameters) {  // most clients of a pool have the same startup parameters
+    pool.welcome.told_to = client.parameters;
     pool.welcome.told.clear();
     for (const auto& [name, value] : pool.welcome.reported) {
-      const std::string* own = own_value(*client.session.parameters, name);
+      const std::string* own = parameters_.value_of(*client.parameters, name);
       wire::append_parameter_status(pool.welcome.told, name, own != nullptr ? *own : value);
     }
   }
@@ -82,9 +73,9 @@ void Admission::complete_login(Client& client, std::string bytes) {
 }
 
 void Admission::send_ready(Client& client, std::string bytes) {
-  if (client.replication || client.pool == nullptr || tracking_of(*client.pool) == Tracking::off) client.session.startup.reset();
-  if (!client.session.greeting.unchecked) client.session.greeting.packet = std::vector<Setting>();
-  use<CancelRequests>().add_key(client);
+  if (client.replication || client.pool == nullptr || tracking_of(*client.pool) == Tracking::off) client.startup.reset();
+  if (!client.greeting.unchecked) client.greeting.packet = std::vector<Setting>();
+  use<Registry>().add_key(client);
   std::string secret(4, '\0');
   for (size_t i = 0; i < 4; ++i) secret[i] = static_cast<char>(client.cancel_key >> (24 - 8 * i));
   wire::append_backend_key_data(bytes, {static_cast<uint32_t>(client.cancel_key >> 32), std::move(secret)});
@@ -96,8 +87,8 @@ void Admission::send_ready(Client& client, std::string bytes) {
     wire::append_notice(bytes, notice);
   }
   wire::append_ready_for_query(bytes, 'I');
-  send(client, bytes);
-  want_input(client, true);
+  client.send(bytes);
+  client.want_input(true);
   if (!client.held.empty()) client.resume();
 }
 
@@ -117,21 +108,20 @@ void Admission::record_parameters(Server& server) {
 
 void Admission::report_changes(Client& client) {
   const Pool& pool = *client.pool;
-  client.session.greeting.version = pool.welcome.version;
+  client.greeting.version = pool.welcome.version;
   if (client.own || client.replication) return;
   std::string bytes;
   for (const auto& [name, value] : pool.welcome.reported) {
-    if (!parameters_.index_of(name) && own_value(*client.session.parameters, name) == nullptr) wire::append_parameter_status(bytes, name, value);
+    if (!parameters_.index_of(name) && parameters_.value_of(*client.parameters, name) == nullptr) wire::append_parameter_status(bytes, name, value);
   }
-  if (!bytes.empty()) send(client, bytes);
+  if (!bytes.empty()) client.send(bytes);
 }
 
 void Admission::on_untracked(Server& server, std::string_view name, std::string_view value) {
   if (name != kStandby) return;
   Pool& pool = *server.pool;
   if (expects_primary(pool) && value == "on") {
-    server.close_when_free = true;
-    server.close_reason = "the server is no longer primary";
+    server.close_later("the server is no longer primary");
     host_.suspect_leader();
     return;
   }
@@ -145,6 +135,22 @@ void Admission::report_hot_standby(Pool& pool, std::string_view value) {
     pool.welcome.told_to.reset();
     ++pool.welcome.version;
   }
+}
+
+void Admission::start_replication(Server& server) {
+  Client& client = *server.client;
+  Pool& pool = *server.pool;
+  client.parameters = server.parameters;
+  client.greeting.version = pool.welcome.version;
+  std::string bytes;
+  for (const auto& [name, value] : server.login->welcome) wire::append_parameter_status(bytes, name, value);
+  server.login.reset();
+  client.login.reset();
+  client.state = ClientState::active;
+  server.move_to(ServerState::active);
+  ++pool.stats.assignments;
+  pool.stats.wait_us += static_cast<uint64_t>(now() - client.request_at);
+  send_ready(client, std::move(bytes));
 }
 
 }  // namespace pgdba::pool

@@ -4,12 +4,11 @@
 // response of its next server.
 #pragma once
 
-#include "pool/component.h"
+#include "pool/pools/registry.h"
 
 namespace pgdba::pool {
 
-class Admission : Component<CancelRequests, Closer, ConnectFailures, Connector, Dispatcher, LoginChecks, Replication,
-                            WorkerSharing> {
+class Admission : Component<Registry> {
  public:
   using Component::Component;
   void admit(Client& client, Pool& pool);
@@ -17,6 +16,8 @@ class Admission : Component<CancelRequests, Closer, ConnectFailures, Connector, 
   void complete_login(Client& client, std::string bytes);
   // Sends `bytes`, BackendKeyData and ReadyForQuery, which end every login.
   void send_ready(Client& client, std::string bytes);
+  // The dedicated server of a replication client has logged in. Its ParameterStatus values go to that client only.
+  void start_replication(Server& server);
   // The values that this new server has reported become those of its pool.
   void record_parameters(Server& server);
   // Sends all untracked values, because the client may have missed several changes.

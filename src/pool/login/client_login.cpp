@@ -3,12 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/closer.h"
-#include "pool/login/admission.h"
-#include "pool/registry.h"
-#include "pool/relay/cancel.h"
-#include "pool/relay/dispatcher.h"
-#include "pool/servers/primary_refusal.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_md5.h"
@@ -32,9 +26,13 @@ bool same_text(std::string_view a, std::string_view b) {
 
 }  // namespace
 
+// Defined here, where ClientLogin is complete.
+Client::Client() = default;
+Client::~Client() = default;
+
 size_t ClientAuthenticator::input(Client& client, std::string_view in) {
   size_t done = 0;
-  while (!client.dead && client.state == ClientState::login && done < in.size()) {
+  while (takes_input(client, ClientState::login) && done < in.size()) {
     ClientLogin& login = *client.login;
     switch (login.stage) {
       case LoginStage::first_packet: {
@@ -93,7 +91,7 @@ bool ClientAuthenticator::first_packet(Client& client, const wire::FirstPacket& 
         return false;
       }
       if (!accept) {
-        send(client, "N");
+        client.send("N");
         return true;
       }
       // Plain bytes behind the request would be taken for encrypted ones.
@@ -101,7 +99,7 @@ bool ClientAuthenticator::first_packet(Client& client, const wire::FirstPacket& 
         client.close({.text = "received unencrypted data after SSL request"});
         return false;
       }
-      if (!direct) send(client, "S");
+      if (!direct) client.send("S");
       login.stage = LoginStage::handshake;
       host_.start_tls(client);
       return false;
@@ -112,10 +110,11 @@ bool ClientAuthenticator::first_packet(Client& client, const wire::FirstPacket& 
         return false;
       }
       login.gss_asked = true;
-      send(client, "N");
+      client.send("N");
       return true;
     case wire::FirstKind::cancel_request:
-      use<CancelRequests>().cancel_requested(client, packet.cancel);
+      login.stage = LoginStage::cancelling;
+      login.cancel_key = packet.cancel;
       return false;
     case wire::FirstKind::protocol_2:
       client.close({.text = "old V2 protocol not supported"});
@@ -126,12 +125,11 @@ bool ClientAuthenticator::first_packet(Client& client, const wire::FirstPacket& 
     client.close({.text = why});
     return false;
   }
-  read_startup(client, packet);
-  return !client.dead && begin_login(client);
+  return read_startup(client, packet) && begin_login(client);
 }
 
 void ClientAuthenticator::tls_ready(Client& client) {
-  if (client.dead || client.state != ClientState::login) return;
+  if (client.state != ClientState::login) return;
   client.login->stage = LoginStage::first_packet;
 }
 
@@ -143,7 +141,7 @@ bool ClientAuthenticator::begin_login(Client& client) {
     client.close({.sqlstate = "57P03", .text = state.why});  // libpq then tries its next host
     return false;
   }
-  if (use<PrimaryRefusal>().refuses_login(client)) return false;
+  if (refuses_unreachable(client)) return false;
   login.method = directory_.method_for(client, login.database, client.user_name);
   switch (login.method) {
     case Method::reject: client.close({.sqlstate = "28000", .text = "login rejected"}); return false;
@@ -152,10 +150,10 @@ bool ClientAuthenticator::begin_login(Client& client) {
     default: break;
   }
   Directory::Lookup found = directory_.secret_of(client, login.database, client.user_name);
-  if (client.dead) return false;
+  if (client.closing()) return false;  // by the directory
   if (found.pending) {
     login.stage = LoginStage::secret;
-    want_input(client, false);
+    client.want_input(false);
     return false;
   }
   login.secret = std::move(found.secret);
@@ -163,9 +161,9 @@ bool ClientAuthenticator::begin_login(Client& client) {
 }
 
 void ClientAuthenticator::secret_found(Client& client, std::optional<Secret> secret) {
-  if (client.dead || client.state != ClientState::login || client.login->stage != LoginStage::secret) return;
+  if (client.state != ClientState::login || client.login->stage != LoginStage::secret) return;
   ClientLogin& login = *client.login;
-  want_input(client, true);
+  client.want_input(true);
   if (login.password.empty()) {
     login.secret = std::move(secret);
     login.queried = true;
@@ -198,7 +196,7 @@ bool ClientAuthenticator::request_password(Client& client) {
   if (login.method == Method::password || login.method == Method::outside) {
     wire::append_authentication_cleartext(request);
     login.stage = LoginStage::password;
-    send(client, request);
+    client.send(request);
     return true;
   }
   const bool by_scram = login.method == Method::scram || is_verifier(stored) || (stored.empty() && directory_.mostly_scram());
@@ -208,7 +206,7 @@ bool ClientAuthenticator::request_password(Client& client) {
     login.salt.assign(reinterpret_cast<const char*>(salt.data()), salt.size());
     wire::append_authentication_md5(request, login.salt);
     login.stage = LoginStage::password;
-    send(client, request);
+    client.send(request);
     return true;
   }
   // Unknown users, and those whose password is stored in clear text, get a salt of the pooler.
@@ -219,7 +217,7 @@ bool ClientAuthenticator::request_password(Client& client) {
   const std::string digest = directory_.certificate_digest(client);
   wire::append_authentication_sasl(request, wire::ScramServer::mechanisms(!digest.empty()));
   login.stage = LoginStage::sasl_first;
-  send(client, request);
+  client.send(request);
   return true;
 }
 
@@ -259,8 +257,8 @@ void ClientAuthenticator::on_password_message(Client& client, std::string_view b
   if (login.method == Method::outside) {
     login.password = *password;
     login.stage = LoginStage::secret;
-    want_input(client, false);
-    return directory_.judge(client, Secret(std::string(*password)));
+    client.want_input(false);
+    return directory_.check_password(client, Secret(std::string(*password)));
   }
   // The password is always hashed, even for an unknown user, so that the timing is the same.
   auto verifier = wire::parse_scram_verifier(stored);
@@ -272,7 +270,7 @@ void ClientAuthenticator::on_password_message(Client& client, std::string_view b
 // No input is read meanwhile.
 void ClientAuthenticator::derive(Client& client, std::string_view password) {
   client.login->stage = LoginStage::deriving;
-  want_input(client, false);
+  client.want_input(false);
   host_.derive_scram_keys(client, password, client.login->verifier->challenge);
 }
 
@@ -302,14 +300,14 @@ void ClientAuthenticator::begin_scram(Client& client, bool may_succeed) {
   std::string bytes;
   wire::append_authentication_sasl_continue(bytes, *answer);
   login.stage = LoginStage::sasl_last;
-  send(client, bytes);
+  client.send(bytes);
 }
 
 void ClientAuthenticator::derived(Client& client, const Result<wire::ScramKeys>& keys) {
   if (client.state != ClientState::login || client.login->stage != LoginStage::deriving) return;
   ClientLogin& login = *client.login;
   if (!keys) return wrong_password(client, "");
-  want_input(client, true);
+  client.want_input(true);
   if (!login.password.empty()) {  // a password in clear text
     const std::string password = std::exchange(login.password, {});
     if (!password_matches(client, password, *keys)) return wrong_password(client, "");
@@ -339,22 +337,22 @@ void ClientAuthenticator::authenticated(Client& client) {
       client.close({.text = why});
       return;
     }
-    client.queue.unlink();
+    client.unlink();
     wire::append_authentication_ok(login.answer);
-    send(client, login.answer);
+    client.send(login.answer);
     client.login.reset();
     client.state = ClientState::console;
     host_.console_begins(client);
     return;
   }
-  if (use<PrimaryRefusal>().refuses_login(client)) return;
+  if (refuses_unreachable(client)) return;
   Database* database = directory_.database(login.database);
   if (database == nullptr) {
     host_.log(LogLevel::info, &client, "login failed: db=" + login.database + " user=" + client.user_name);
     const std::string text = "no such database: " + login.database;
     return client.close({.sqlstate = "3D000", .text = text});
   }
-  if (state_.disabled_databases.contains(database->name)) {
+  if (context_.disabled_databases.contains(database->name)) {
     const std::string text = "database \"" + database->name + "\" is disabled";
     return client.close({.text = text});
   }
@@ -382,11 +380,11 @@ void ClientAuthenticator::authenticated(Client& client) {
 
 Client& ClientAuthenticator::accept(void* socket) {
   auto* client = new Client;  // Registry deletes it
-  client->agenda = &state_.agenda;
+  client->context = &context_;
   client->id = ledger_.new_id();
   client->socket = socket;
   client->connected_at = client->input_at = client->request_at = now();
-  client->session.parameters = parameters_.empty();
+  client->parameters = parameters_.empty();
   client->login = std::make_unique<ClientLogin>();
   use<Registry>().add(*client);
   logins_.push_back(*client);
@@ -401,7 +399,7 @@ bool ClientAuthenticator::drop_oldest_login() {
 
 Client& ClientAuthenticator::open_own(Pool& pool) {
   Client& client = accept(nullptr);
-  client.queue.unlink();
+  client.unlink();
   client.login.reset();
   client.own = true;
   client.state = ClientState::idle;
@@ -409,6 +407,14 @@ Client& ClientAuthenticator::open_own(Pool& pool) {
   client.user_name = pool.user;
   ++pool.clients;
   return client;
+}
+
+bool ClientAuthenticator::refuses_unreachable(Client& client) {
+  if (!route(Route::primary).unreachable || context_.paused) return false;
+  const std::string& database = client.login->database;  // empty before the startup packet, and for a cancel request
+  if (database.empty() || context_.is_paused(database) || !directory_.leads_to_primary(database)) return false;
+  client.close(kLoginRefused);
+  return true;
 }
 
 }  // namespace pgdba::pool

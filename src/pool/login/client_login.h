@@ -4,7 +4,8 @@
 // exchange of an unknown user looks like that of a known user with a wrong password.
 #pragma once
 
-#include "pool/component.h"
+#include "pool/login/admission.h"
+#include "pool/pools/registry.h"
 #include "wire/pg_startup.h"
 #include "wire/scram_server.h"
 
@@ -22,6 +23,9 @@ enum class LoginStage : uint8_t {
 };
 
 inline constexpr std::string_view kCancelDelivered = "successfully sent cancel request";
+
+inline constexpr std::string_view kUseAnotherPooler = "this pooler cannot reach the primary: connect to another pooler";
+inline constexpr CloseReason kLoginRefused{.sqlstate = "57P03", .text = kUseAnotherPooler};
 
 struct ClientLogin {
   LoginStage stage = LoginStage::first_packet;
@@ -42,16 +46,19 @@ struct ClientLogin {
   std::string answer;             // the last messages of the authentication, which are sent together with ReadyForQuery if possible
   uint64_t cancels = 0;           // the server's ID; 0: a peer handles the request
   bool cancel_sent = false;       // false: it waits for another request to the same server. After the close: it was delivered
+  std::optional<wire::CancelKey> cancel_key;  // of a cancel request, until CancelRequests takes it
   bool queried = false;           // auth_query has been run for the user
 };
 
-class ClientAuthenticator : Component<Admission, CancelRequests, Closer, Dispatcher, PrimaryRefusal, Registry> {
+class ClientAuthenticator : Component<Admission, Registry> {
  public:
   using Component::Component;
   Client& accept(void* socket);
   bool drop_oldest_login();  // to make room; false: no client is logging in
   Client& open_own(Pool& pool);  // a client of the pooler itself, without a socket or a login
   size_t input(Client& client, std::string_view in);
+  // After the startup packet (primary_refusal.h). True: the client is being closed.
+  bool refuses_unreachable(Client& client);
   // The TLS handshake is complete.
   void tls_ready(Client& client);
   void secret_found(Client& client, std::optional<Secret> secret);
@@ -68,7 +75,7 @@ class ClientAuthenticator : Component<Admission, CancelRequests, Closer, Dispatc
   void begin_scram(Client& client, bool may_succeed);
   void wrong_password(Client& client, std::string_view detail);
   void authenticated(Client& client);
-  void read_startup(Client& client, const wire::FirstPacket& packet);
+  bool read_startup(Client& client, const wire::FirstPacket& packet);
 
   ClientQueue logins_;  // clients that have not authenticated, oldest first
 };

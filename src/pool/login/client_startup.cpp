@@ -3,7 +3,6 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/closer.h"
 #include "pool/login/client_login.h"
 #include "wire/pg_build.h"
 
@@ -52,21 +51,21 @@ void read_replication(Client& client, const std::string& value) {
 
 }  // namespace
 
-void ClientAuthenticator::read_startup(Client& client, const wire::FirstPacket& packet) {
+bool ClientAuthenticator::read_startup(Client& client, const wire::FirstPacket& packet) {
   ClientLogin& login = *client.login;
   if (const std::string* user = packet.find("user")) client.user_name = *user;
   const std::string* database = packet.find("database");
   login.database = database == nullptr || database->empty() ? client.user_name : *database;
   if (client.user_name.empty()) {
     client.close({.sqlstate = "28000", .text = "no username supplied"});
-    return;
+    return false;
   }
   if (packet.minor > 0 || !packet.protocol_options.empty()) {
     std::vector<std::string> unknown;
     for (const auto& option : packet.protocol_options) unknown.push_back(option.name);
     std::string answer;
     wire::append_negotiate_protocol_version(answer, 0, unknown);
-    send(client, answer);
+    client.send(answer);
   }
   const auto ignored = [&](std::string_view name) {
     for (const std::string& candidate : settings_.ignored_startup_parameters) {
@@ -82,7 +81,7 @@ void ClientAuthenticator::read_startup(Client& client, const wire::FirstPacket& 
   const auto take = [&](const std::string& name, const std::string& value, bool option) {
     if (auto index = parameters_.index_of(name)) {
       requested.values[*index] = value;
-      client.session.greeting.packet.push_back({name, value});
+      client.greeting.packet.push_back({name, value});
     } else if (!ignored(name) && !(option && ignores_options)) {
       if (login.untracked.empty() && !(settings_.float_digits_optional && iequals(name, "extra_float_digits"))) {
         login.untracked = "unsupported startup parameter" + std::string(option ? " in options: " : ": ") + name;
@@ -90,7 +89,7 @@ void ClientAuthenticator::read_startup(Client& client, const wire::FirstPacket& 
       }
       if (ends_with_transaction(pgdba::lower(name))) return;  // it would last only for the login
       requested.own.push_back({pgdba::lower(name), value});
-      client.session.greeting.packet.push_back({name, value});
+      client.greeting.packet.push_back({name, value});
     }
   };
   // PostgreSQL applies `options` first, so that a parameter of the packet takes precedence.
@@ -110,15 +109,16 @@ void ClientAuthenticator::read_startup(Client& client, const wire::FirstPacket& 
           "unsupported options startup parameter: only '-c config=val' and '--config=val' are allowed";
     }
   }
-  client.session.ignores_errors = is_script_runner(requested.values[*parameters_.index_of("application_name")]);
+  if (is_script_runner(requested.values[*parameters_.index_of("application_name")])) client.recovery.ignore_errors();
   if (settings_.application_name_add_host) {
     const std::string* given = packet.find("application_name");
     const std::string name = (given == nullptr ? "app" : *given) + " - " + host_.peer_text(client);
     requested.values[*parameters_.index_of("application_name")] = name;
-    client.session.greeting.packet.push_back({"application_name", name});
+    client.greeting.packet.push_back({"application_name", name});
   }
   std::vector<Setting> own = std::exchange(requested.own, {});
-  client.session.startup = parameters_.with_own(parameters_.intern(std::move(requested)), std::move(own));
+  client.startup = parameters_.with_own(parameters_.intern(std::move(requested)), std::move(own));
+  return true;
 }
 
 }  // namespace pgdba::pool

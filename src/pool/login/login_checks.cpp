@@ -6,19 +6,9 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/catalog/catalog_reader.h"
-#include "pool/closer.h"
-#include "pool/login/admission.h"
-#include "pool/login/connect_failures.h"
-#include "pool/login/server_login.h"
-#include "pool/login/server_verifier.h"
-#include "pool/relay/internal_queries.h"
-#include "pool/relay/relay_text.h"
-#include "pool/servers/assignment.h"
-#include "pool/servers/worker_sharing.h"
+#include "pool/connection/text_search_config.h"
+#include "pool/pools/login_failures.h"
 #include "pool/session/placeholders.h"
-#include "pool/session/session_settings.h"
-#include "pool/session/text_search_config.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {
@@ -29,10 +19,10 @@ namespace {
 constexpr Micros kLongestLoginWait = 3s, kLongestClusterLoginWait = 200ms;
 constexpr std::string_view kOutdated = "the defaults of its role or database have changed";
 
-bool repeats_a_name(const Session& session) {
+bool repeats_a_name(const Client& client) {
   const auto tracked =
-      std::ranges::count_if(session.startup->values, [](const auto& value) { return value.has_value(); });
-  return session.greeting.packet.size() > session.startup->own.size() + static_cast<size_t>(tracked);
+      std::ranges::count_if(client.startup->values, [](const auto& value) { return value.has_value(); });
+  return client.greeting.packet.size() > client.startup->own.size() + static_cast<size_t>(tracked);
 }
 
 // PostgreSQL accepts any bytes in this startup parameter, but not in a literal. Version 16 changed their replacement.
@@ -101,33 +91,32 @@ LoginQuery LoginChecks::new_query(const Pool& pool) const {
 
 void LoginChecks::probe(Server& server) {
   server.login_query = std::make_unique<LoginQuery>(new_query(*server.pool));
-  use<InternalQueries>().start(
-      server, InternalQuery::login,
-      std::string(kReadCommitted) + server.login_query->sql() + server.login_query->start_sql());
+  server.start_query(InternalQuery::login,
+                     std::string(kReadCommitted) + server.login_query->sql() + server.login_query->start_sql());
 }
 
 // The startup parameters are applied to the state in which the server began: a value such as DateStyle = 'ISO' takes
 // its other half from the current one.
-void LoginChecks::start(Server& server, const Session& session) {
+void LoginChecks::start(Server& server, const Client& client) {
   ParameterSpace& space = parameters_;
   const Parameters initial = space.intern(server.start->parameters);
   server.login_query = std::make_unique<LoginQuery>(new_query(*server.pool));
   LoginQuery& query = *server.login_query;
-  query.wanted = space.overlay_known(initial, space.unreported_as_own(initial, session.startup));
+  query.wanted = space.overlay_known(initial, space.unreported_as_own(initial, client.startup));
   if (server.pool->database->route == Route::replica)
     query.wanted = space.without(query.wanted, "default_transaction_read_only");
-  std::string sql = query.sql(&server.left.login_statement);
+  std::string sql = query.sql(&server.login_statement);
   const Parameters current = settings_.reset_servers ? parameters_to_replace(space, server) : server.parameters;
   // A privilege may have been revoked since the server accepted the same parameters.
-  if (current != query.wanted || session.greeting.unchecked || repeats_a_name(session) ||
+  if (current != query.wanted || client.greeting.unchecked || repeats_a_name(client) ||
       ParameterSpace::may_fail(*initial, *query.wanted))
-    sql = settings_sql(space, server, current, initial) + sql + startup_sql(server, session.greeting.packet);
-  if (server.client != nullptr) want_input(*server.client, false);
-  use<InternalQueries>().start(server, InternalQuery::login, sql.insert(0, kReadCommitted));
+    sql = server.settings_sql(current, initial) + sql + startup_sql(server, client.greeting.packet);
+  if (server.client != nullptr) server.client->want_input(false);
+  server.start_query(InternalQuery::login, sql.insert(0, kReadCommitted));
 }
 
 void LoginChecks::check_before_first_statement(Server& server) {
-  start(server, server.client->session);
+  start(server, *server.client);
 }
 
 // Also returns whether the spelling of all values is known.
@@ -147,12 +136,12 @@ std::pair<Parameters, bool> LoginChecks::in_known_spelling(const Pool& pool, Par
   return {startup, all};
 }
 
-void LoginChecks::learn_spellings(const Server& server, const Session& session) const {
+void LoginChecks::learn_spellings(const Server& server, const Client& client) const {
   constexpr size_t kMost = 256;
   auto& spellings = server.pool->welcome.spellings;
   if (spellings.size() >= kMost) spellings.clear();
-  for (size_t i = 0; i < session.startup->values.size(); ++i) {
-    const auto &given = session.startup->values[i], &reported = server.parameters->values[i];
+  for (size_t i = 0; i < client.startup->values.size(); ++i) {
+    const auto &given = client.startup->values[i], &reported = server.parameters->values[i];
     if (given && reported && parameters_.names()[i] != "application_name") spellings[{i, *given}] = *reported;
   }
 }
@@ -167,13 +156,16 @@ void LoginChecks::serve_logins(Pool& pool) {
   const auto idle =
       std::ranges::find_if(pool.idle, [](const Server& server) { return server.start && !server.close_when_free; });
   if (usable && !checking && idle != pool.idle.end()) {
-    if (use<CatalogReader>().reads_for_login(*idle, pool.logins.front())) return use<WorkerSharing>().publish(pool);
+    if (idle->catalog.reads_for_login(pool.logins.front().greeting)) {
+      idle->query_started();
+      return publish(pool);
+    }
     // One query serves all clients that have connected by now with the same startup parameters.
-    const Session& first = pool.logins.front().session;
+    const Client& first = pool.logins.front();
     for (Client& client : pool.logins)
-      client.session.greeting.checked_by = client.session.greeting.packet == first.greeting.packet ? idle->id : 0;
+      client.greeting.checked_by = client.greeting.packet == first.greeting.packet ? idle->id : 0;
     start(*idle, first);
-    return use<WorkerSharing>().publish(pool);
+    return publish(pool);
   }
   while (usable && !checking && !pool.idle.empty() && pool.idle.front().close_when_free)
     pool.idle.front().close(pool.idle.front().close_reason);  // which opens another one
@@ -182,7 +174,7 @@ void LoginChecks::serve_logins(Pool& pool) {
   };
   // After PostgreSQL has refused a connection, the next attempt decides the login.
   const bool retries = pool.failure && pool.failure->from_server && !pool.failure->sqlstate.starts_with("57P") &&
-                       !use<ConnectFailures>().may_be_failover(pool, *pool.failure) &&
+                       !may_be_failover(pool, *pool.failure) &&
                        (pool.assigned.empty() || pool.connecting > 0 || !pool.busy.empty());
   const bool expected = checking || retries || std::ranges::any_of(pool.assigned, queried) ||
                         (!pool.failure && (pool.connecting > 0 || pool.asked || !pool.busy.empty()));
@@ -191,16 +183,16 @@ void LoginChecks::serve_logins(Pool& pool) {
   while (!pool.logins.empty()) {
     Client& client = pool.logins.front();
     // Drivers interpret values such as DateStyle at login, so an unknown spelling is worth waiting for a busy server.
-    const auto [startup, known] = in_known_spelling(pool, client.session.startup);
+    const auto [startup, known] = in_known_spelling(pool, client.startup);
     const bool waits = expected || (!known && !client.session_mode && !pool.assigned.empty());
     if (usable && waits && !lost_all && !over(client.request_at, now(), expected ? longest : kLongestClusterLoginWait))
       break;
     pool.logins.pop_front();
-    client.session.startup = startup;
-    client.session.greeting.unchecked = checks_logins(pool);
+    client.startup = startup;
+    client.greeting.unchecked = checks_logins(pool);
     use<Admission>().complete_login(client, {});
   }
-  use<WorkerSharing>().publish(pool);
+  publish(pool);
 }
 
 bool LoginChecks::retries_with_less_access(Server& server, const LoginQuery& query) {
@@ -216,7 +208,7 @@ bool LoginChecks::learn_date_style(Server& server, const LoginQuery& query) cons
   constexpr Micros kLifetime = 60s;
   ConfiguredDateStyle& known = server.pool->date_style;
   if (server.login->reads_date_style) {
-    const std::string* value = own_value(*server.parameters, "DateStyle");
+    const std::string* value = parameters_.value_of(*server.parameters, "DateStyle");
     known = {value != nullptr ? *value : "", now() + kLifetime.count()};
     return false;
   }
@@ -226,17 +218,19 @@ bool LoginChecks::learn_date_style(Server& server, const LoginQuery& query) cons
   return !known.wanted;
 }
 
-void LoginChecks::probe_answered(Server& server, const LoginQuery& query) {
-  if (retries_with_less_access(server, query)) return probe(server);
+LoginChecks::Next LoginChecks::probe_answered(Server& server, const LoginQuery& query) {
+  if (retries_with_less_access(server, query)) {
+    probe(server);
+    return Next::wait;
+  }
   if (!query.answered()) {
-    return use<ConnectFailures>().login_failed(
-        server,
-        {.text = "could not read the role's defaults: " + query.error_message, .sqlstate = "08006", .at = now()});
+    server.close_reason = "could not read the role's defaults: " + query.error_message;
+    return Next::fail;
   }
   server.start = std::make_unique<SessionStart>();
   query.read_start(*server.start);
-  server.start->capacity = query.capacity(server.key.pid);
-  server.left.hinders_queries = query.has_planner_default() || query.has_serializable_default();
+  server.arrival.capacity = query.capacity(server.key.pid);
+  server.hinders_queries = query.has_planner_default() || query.has_serializable_default();
   server.start->quotes_all = query.has_default("quote_all_identifiers");
   const Database& database = *server.pool->database;
   const size_t cluster = database.route == Route::fixed ? std::hash<std::string>{}(server.address) : 0;
@@ -245,35 +239,33 @@ void LoginChecks::probe_answered(Server& server, const LoginQuery& query) {
   const bool confirmed = server.pool->defaults.confirm(server.start->fingerprint, server.connected_at, now());
   const bool complete = learn_date_style(server, query);
   retire_outdated(*server.pool, server.start->fingerprint);
-  if (confirmed && complete) return use<ServerVerifier>().probe_done(server);
+  if (confirmed && complete) return Next::accept;
   server.pool->times.crowded_at = now();  // its backend counts against connection limits until it has exited
   server.close("it has only read the defaults of its role and database");
+  return Next::wait;
 }
 
 void LoginChecks::retire_outdated(Pool& pool, const std::string& fingerprint) {
   std::vector<Server*> outdated;
   for (ServerList* list : {&pool.idle, &pool.assigned, &pool.busy}) {
     for (Server& server : *list) {
-      const bool kept = server.client != nullptr && (server.client->session_mode || server.client->session.pins != 0);
+      const bool kept = server.client != nullptr && (server.client->session_mode || server.client->session.pins() != 0);
       if (!server.start || server.start->fingerprint == fingerprint || server.login) continue;
       server.outdated = true;
       if (!kept) outdated.push_back(&server);  // server_fast_close must not end a session for this
     }
   }
-  for (Server* server : outdated) {
-    server->close_when_free = true;
-    server->close_reason = kOutdated;
-  }
+  for (Server* server : outdated) server->close_later(kOutdated);
   if (!outdated.empty()) pool.times.crowded_at = now();
-  for (Server* server : outdated) use<Closer>().retire(*server, kOutdated);
+  for (Server* server : outdated) server->retire(kOutdated);
 }
 
-void LoginChecks::answered(Server& server) {
+LoginChecks::Next LoginChecks::answered(Server& server) {
   const std::unique_ptr<LoginQuery> query = std::move(server.login_query);
   if (query->answered()) server.pool->idle_timeout = query->idle_timeout;
   if (server.login) return probe_answered(server, *query);
   Pool& pool = *server.pool;
-  if (!query->answered()) server.left.login_statement.forget();
+  if (!query->answered()) server.login_statement.forget();
   std::optional<LoginRefusal> refusal = query->answered() ? query->refusal() : std::nullopt;
   if (query->answered() && query->error_state.empty())
     server.parameters = parameters_.with_own(
@@ -282,42 +274,40 @@ void LoginChecks::answered(Server& server) {
     pool.access.setting_functions = query->may_call_setting_functions();
     pool.defaults.note(query->fingerprint(), now());
     retire_outdated(pool, query->fingerprint());
-    if (is_caused_by_earlier_client(server, query->error_message)) {
-      server.outdated = server.close_when_free = true;
-      server.close_reason = "its temp_buffers cannot be changed";
+    if (server.is_caused_by_earlier_client(query->error_message)) {
+      server.outdated = true;
+      server.close_later("its temp_buffers cannot be changed");
     }
     if (!query->error_state.empty() && !server.outdated) refusal = {query->error_state, query->error_message};
   } else if (!query->answered() && !retries_with_less_access(server, *query)) {
-    server.close_when_free = true;
-    server.close_reason = "login check failed: " + query->error_message;
+    server.close_later("login check failed: " + query->error_message);
   }
   const bool passed = query->answered() && !refusal && !server.outdated;
   const auto is_checked_again = [&](Client& client) {
-    const std::string notice = drop_startup_placeholder(parameters_, client.session, server, *query);
-    if (!notice.empty()) send(client, notice);
+    const std::string notice =
+        server.has_served ? drop_startup_placeholder(client, query->error_state, query->error_message) : "";
+    if (!notice.empty()) client.send(notice);
     return !notice.empty();
   };
   if (Client* client = server.client) {
-    if (refusal && is_checked_again(*client)) return use<Assignment>().requeue(*client);
-    if (refusal) return client->close({.sqlstate = refusal->sqlstate, .text = refusal->message});
+    if (refusal && is_checked_again(*client)) return Next::requeue;
+    if (refusal) client->close({.sqlstate = refusal->sqlstate, .text = refusal->message});
     if (passed) finish(server, *client, *query);
-    return passed && !held(pool) ? client->resume() : use<Assignment>().requeue(*client);
+    return refusal ? Next::wait : passed && !held(pool) ? Next::resume : Next::requeue;
   }
   std::vector<Client*> clients;
   for (Client& client : pool.logins) {
-    if (std::exchange(client.session.greeting.checked_by, 0) == server.id &&
-        (passed || (refusal && !is_checked_again(client))))
+    if (std::exchange(client.greeting.checked_by, 0) == server.id && (passed || (refusal && !is_checked_again(client))))
       clients.push_back(&client);
   }
   for (Client* client : clients) {
-    client->queue.unlink();
+    client->unlink();
     if (refusal)
       client->close({.sqlstate = refusal->sqlstate, .text = refusal->message});
     else
       finish(server, *client, *query);
   }
-  if (server.close_when_free) return server.close(server.close_reason);
-  use<Assignment>().make_idle(server);
+  return Next::idle;
 }
 
 // The client receives the parameters in PostgreSQL's spelling: all at login, or else those that differ from its
@@ -326,23 +316,23 @@ void LoginChecks::finish(Server& server, Client& client, const LoginQuery& query
   const bool greeted = client.state != ClientState::welcome;
   std::string bytes;
   for (const auto& [name, value] : server.reported) {
-    const std::string* told = greeted ? own_value(*client.session.parameters, name) : nullptr;
+    const std::string* told = greeted ? parameters_.value_of(*client.parameters, name) : nullptr;
     const auto& welcome = server.pool->welcome.reported;
     const bool same = told != nullptr ? *told == value : std::ranges::count(welcome, std::pair(name, value)) != 0;
-    if (!greeted || !same || client.session.greeting.unproved) wire::append_parameter_status(bytes, name, value);
+    if (!greeted || !same || client.greeting.unproved) wire::append_parameter_status(bytes, name, value);
   }
-  if (host_.logs_debug()) use<SessionSettings>().log_login_settings(server, client);
-  client.session.parameters = server.parameters;
-  client.session.role = server.role;
-  learn_spellings(server, client.session);
-  client.session.startup = parameters_.unreported_as_own(server.parameters, client.session.startup);
-  client.session.startup = with_stored_config(parameters_, client.session.startup, query.text_search_config);
-  use<SessionSettings>().respell_startup(client);
-  client.session.greeting.unchecked = client.session.greeting.unproved = false;
-  client.session.greeting.version = server.pool->welcome.version;
+  if (host_.logs_debug()) log_login_settings(server, client, server.pool->welcome.defaults);
+  client.parameters = server.parameters;
+  client.role = server.role;
+  learn_spellings(server, client);
+  client.startup = parameters_.unreported_as_own(server.parameters, client.startup);
+  client.startup = with_stored_config(parameters_, client.startup, query.text_search_config);
+  respell_startup(client);
+  client.greeting.unchecked = client.greeting.unproved = false;
+  client.greeting.version = server.pool->welcome.version;
   if (greeted) {
-    client.session.greeting.packet = std::vector<Setting>();
-    if (!bytes.empty()) send(client, bytes);
+    client.greeting.packet = std::vector<Setting>();
+    if (!bytes.empty()) client.send(bytes);
     return;
   }
   client.state = ClientState::idle;

@@ -53,46 +53,78 @@ std::string changed_result_error(wire::ErrorFields fields, bool failed_transacti
 
 }  // namespace
 
-void StatementRelay::undo(Server& server, const Requests::Failed& failed) {
-  Client& client = *server.client;
+void StatementRelay::undo(const Requests::Failed& failed) {
   for (const Undo& entry : failed.undone) {
     if (entry.handover) {
-      client.session.statements->set(entry.client_name, entry.statement);
-      if (failed.in_parse && &entry == &failed.undone.back()) server.naming.query_failed = server.naming.query_waits;
+      names_->named_->set(entry.client_name, entry.statement);
+      if (failed.in_parse && &entry == &failed.undone.back()) query_failed_ = query_waits_;
       continue;
     }
     if (entry.unnamed) {
       // A Parse that fails has dropped the earlier unnamed statement; one that is skipped has not.
       const bool dropped = failed.in_parse && &entry == &failed.undone.back();
-      if (entry.show == Show::forward) client.session.unnamed = dropped ? nullptr : entry.previous;
-      if (entry.show == Show::hide || !dropped) server.naming.own_unnamed = entry.had_unnamed;
-      server.naming.fresh_unnamed = false;
+      if (entry.show == Show::forward) names_->unnamed_ = dropped ? nullptr : entry.previous;
+      if (entry.show == Show::hide || !dropped) server_.own_unnamed = entry.had_unnamed;
+      fresh_unnamed_ = false;
       continue;
     }
     if (!entry.statement || entry.show == Show::duplicate) continue;
     const bool parse = entry.request == Request::parse;
-    if (parse && entry.show != Show::fake) server.statements.remove(entry.statement->id);
-    if (!parse && entry.show == Show::hide) server.statements.restore(entry.statement->id, refreshes(server));
-    if (!client.session.statements || entry.client_name.empty()) continue;
+    if (parse && entry.show != Show::fake) known_.remove(entry.statement->id);
+    if (!parse && entry.show == Show::hide) known_.restore(entry.statement->id, refreshes());
+    if (!names_->named_ || entry.client_name.empty()) continue;
     if (parse)
-      client.session.statements->remove(entry.client_name);
+      names_->named_->remove(entry.client_name);
     else
-      client.session.statements->set(entry.client_name, entry.statement);
+      names_->named_->set(entry.client_name, entry.statement);
+  }
+}
+
+void StatementRelay::undo_pending() {
+  Requests::Failed unanswered;
+  unanswered.undone.assign(server_.requests.pending().rbegin(), server_.requests.pending().rend());
+  undo(unanswered);
+}
+
+void StatementRelay::deallocated_one() {
+  if (deallocated_.empty() || server_.frontend == nullptr) return;
+  name_changes(deallocated_);
+  names_->named_->remove(std::exchange(deallocated_, {}));
+}
+
+void StatementRelay::deallocated_all() {
+  known_.clear();
+  ClientStatements* names = server_.frontend != nullptr ? names_->named() : nullptr;
+  if (names != nullptr) {
+    names->for_each_name([&](std::string_view name) { name_changes(name); });
+    names->clear();
+  }
+  // Outstanding requests take effect after this command.
+  for (const Undo& entry : server_.requests.pending()) {
+    if (!entry.statement || entry.unnamed || entry.handover || entry.show == Show::duplicate) continue;
+    const bool parse = entry.request == Request::parse;
+    if (parse && entry.show != Show::fake) known_.add(entry.statement->id);
+    if (!parse && entry.show == Show::hide) known_.remove(entry.statement->id);
+    if (names == nullptr || entry.client_name.empty()) continue;
+    if (parse)
+      names->set(entry.client_name, entry.statement);
+    else
+      names->remove(entry.client_name);
   }
 }
 
 // The ErrorResponse that the client receives instead of this one; empty: it receives this one.
-std::string StatementRelay::client_error(const Server& server, const Requests::Failed& failed, std::string_view body) {
+std::string StatementRelay::client_error(const Requests::Failed& failed, std::string_view body) const {
   const wire::ErrorFields fields = wire::parse_error_response(body).value_or(wire::ErrorFields{});
-  if (failed.outdated) return changed_result_error(fields, server.transaction.failed());
+  if (failed.outdated) return changed_result_error(fields, server_.transaction.failed());
   std::string message;
-  if (failed.refused && fields.severity == "ERROR") wire::append_error(message, server.naming.refusal);
+  if (failed.refused && fields.severity == "ERROR") wire::append_error(message, server_.refusal);
   const size_t at = fields.message.find("PGDBA_");
   if (!message.empty() || at == std::string_view::npos) return message;
   // PostgreSQL names the statement, for example when a Bind has the wrong number of parameters.
   const std::string_view ours = fields.message.substr(at, fields.message.find('"', at) - at);
   const std::string* theirs = failed.duplicate ? &*failed.duplicate : nullptr;
-  if (theirs == nullptr && server.client->session.statements) theirs = server.client->session.statements->name_of(ours);
+  if (theirs == nullptr && names_->named_) theirs = names_->named_->name_of(ours);
   if (theirs == nullptr) return message;
   message.assign(wire::kHeadSize, wire::backend::error_response).append(body);
   message.replace(wire::kHeadSize + static_cast<size_t>(ours.data() - body.data()), ours.size(), *theirs);
@@ -101,64 +133,61 @@ std::string StatementRelay::client_error(const Server& server, const Requests::F
 }
 
 // Its description comes next.
-void StatementRelay::note_parsed(Server& server) {
-  const Undo& parse = *server.requests.next_parse();
-  server.naming.parsed = parse.statement;
-  server.naming.parsed_name = parse.show == Show::forward ? std::optional(parse.client_name) : std::nullopt;
-  server.naming.parsed_under = nullptr;
-  server.naming.handed_over = parse.handover ? parse.client_name : "";
+void StatementRelay::note_parsed() {
+  const Undo& parse = *server_.requests.next_parse();
+  parsed_ = parse.statement;
+  parsed_name_ = parse.show == Show::forward ? std::optional(parse.client_name) : std::nullopt;
+  parsed_under_ = nullptr;
+  handed_over_ = parse.handover ? parse.client_name : "";
 }
 
-void StatementRelay::on_parser_settings(Server& server, std::string_view body) {
+void StatementRelay::on_parser_settings(std::string_view body) {
   const auto row = wire::parse_data_row(body);
   if (!row || row->size() != kParserSettings.size()) return;
   auto settings = std::make_shared<ParserSettings>();
-  const ParserSettings& known = *parameters_.parser_settings(*server.client->session.parameters);
+  const ParserSettings& known = *space().parser_settings(*client().parameters);
   for (size_t i = 0; i < kParserSettings.size(); ++i) {
-    const std::string* initial = server.start ? find_setting(server.start->parser, kParserSettings[i]) : nullptr;
+    const std::string* initial = server_.start ? find_setting(server_.start->parser, kParserSettings[i]) : nullptr;
     if (known.values[i] || initial == nullptr || (*row)[i] != *initial) settings->values[i] = (*row)[i];
   }
   settings->make_key();
-  server.naming.parsed_under = std::move(settings);
+  parsed_under_ = std::move(settings);
 }
 
 // The statement that was parsed last has been described.
-void StatementRelay::on_described(Server& server, std::string_view result_message) {
-  Naming& naming = server.naming;
-  const StatementRef statement = std::exchange(naming.parsed, nullptr);
-  naming.looks = false;
+void StatementRelay::on_described(std::string_view result_message) {
+  const StatementRef statement = std::exchange(parsed_, nullptr);
+  server_.described();
   if (statement == nullptr) return;
-  const size_t shape = shape_of(*statement, naming.parsed_types, result_message);
-  if (!naming.handed_over.empty()) {
-    if (statement->shape != 0 && statement->shape != shape)
-      server.client->session.outdated_names.push_back(naming.handed_over);
-    naming.looks = naming.query_waits && server.requests.size() > 1;  // the Query waits for all of its statements
+  const size_t shape = shape_of(*statement, parsed_types_, result_message);
+  if (!handed_over_.empty()) {
+    if (statement->shape != 0 && statement->shape != shape) names_->outdated_names_.push_back(handed_over_);
+    server_.described(query_waits_ && server_.requests.size() > 1);  // the Query waits for all of its statements
     return;
   }
   const bool unnamed = statement->server_name[0] == '\0';
-  const bool other_settings = naming.parsed_under && naming.parsed_under->key != statement->parser->key;
+  const bool other_settings = parsed_under_ && parsed_under_->key != statement->parser->key;
   // A later Parse in the same pipeline may have replaced it on the server; that one's description follows.
-  if (ServerStatements::Known* known = unnamed ? nullptr : server.statements.find(statement->id))
+  if (ServerStatements::Known* known = unnamed ? nullptr : known_.find(statement->id))
     known->shape = other_settings ? ServerStatements::kNoShape : shape;
-  if (!naming.parsed_name) {
-    if (statement->shape == 0) statement->describe(shape, naming.parsed_types);
+  if (!parsed_name_) {
+    if (statement->shape == 0) statement->describe(shape, parsed_types_);
     if (statement->shape == shape) return;
-    naming.changed = statement;
-    if (unnamed) naming.own_unnamed = false;
+    changed_ = statement;
+    if (unnamed) server_.own_unnamed = false;
     return;
   }
   StatementRef actual = statement;
   if (other_settings) {
-    actual = unnamed ? make_unnamed(statement->body(), naming.parsed_under)
-                     : statements_.intern(statement->body(), statement->scope(), naming.parsed_under);
+    actual = unnamed ? make_unnamed(statement->body(), parsed_under_)
+                     : table_->intern(statement->body(), statement->scope(), parsed_under_);
   }
-  if (actual->shape == 0) actual->describe(shape, naming.parsed_types);
-  if (actual->shape != shape) actual = statements_.renew(actual, shape, naming.parsed_types);
-  Client& client = *server.client;
-  if (unnamed && client.session.unnamed == statement) client.session.unnamed = actual;
-  if (unnamed || !client.session.statements) return;
-  const StatementRef* current = client.session.statements->find(*naming.parsed_name);
-  if (current != nullptr && *current == statement) client.session.statements->set(*naming.parsed_name, actual);
+  if (actual->shape == 0) actual->describe(shape, parsed_types_);
+  if (actual->shape != shape) actual = table_->renew(actual, shape, parsed_types_);
+  if (unnamed && names_->unnamed_ == statement) names_->unnamed_ = actual;
+  if (unnamed || !names_->named_) return;
+  const StatementRef* current = names_->named_->find(*parsed_name_);
+  if (current != nullptr && *current == statement) names_->named_->set(*parsed_name_, actual);
 }
 
 }  // namespace pgdba::pool

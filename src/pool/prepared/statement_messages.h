@@ -5,8 +5,8 @@
 #include <array>
 #include <string_view>
 
+#include "pool/connection/batch.h"
 #include "pool/prepared/statements.h"
-#include "pool/relay/batch.h"
 #include "wire/pg_frame.h"
 
 namespace pgdba::pool {

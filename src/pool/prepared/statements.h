@@ -22,7 +22,8 @@
 #include <string_view>
 #include <unordered_map>
 
-#include "pool/session/parameters.h"
+#include "pool/connection/parameters.h"
+#include "pool/connection/requests.h"
 #include "pool/sql/behavior.h"
 #include "pool/sql/classifier.h"
 #include "pool/sql/traces.h"
@@ -67,7 +68,6 @@ struct Statement {
   [[nodiscard]] std::string_view name() const { return {server_name.data(), kServerNameSize}; }
   [[nodiscard]] std::string_view body() const { return std::string_view(key).substr(0, body_size); }
 };
-using StatementRef = std::shared_ptr<const Statement>;
 
 std::array<char, kServerNameSize + 1> server_name_of(const StatementId& id);
 

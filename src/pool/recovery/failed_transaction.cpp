@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "pool/connections.h"
+#include "pool/connection/message_cursor.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {

@@ -9,7 +9,8 @@
 #include <string>
 #include <string_view>
 
-#include "pool/relay/requests.h"
+#include "pool/connection/requests.h"
+#include "pool/prepared/statements.h"
 #include "pool/sql/classifier.h"
 #include "wire/pg_frame.h"
 

@@ -4,8 +4,8 @@
 #include <cstdint>
 #include <string>
 
+#include "pool/connection/settings.h"
 #include "pool/recovery/journal.h"
-#include "pool/settings.h"
 #include "pool/sql/classifier.h"
 
 namespace pgdba::pool {
@@ -20,7 +20,7 @@ enum class CommitState : uint8_t {
 // Whether further statements wait until all earlier requests have been answered.
 enum class Barrier : uint8_t { open, closes_at_sync, closed };
 
-// The step of the transaction block that the pooler puts around a simple query (query_block.h).
+// The step of the transaction block that the pooler puts around a simple query (query_block.cpp).
 enum class BlockStep : uint8_t { none, statement, id, end };
 
 // Small and trivial, because it is reset for each transaction.
@@ -49,7 +49,7 @@ struct TransactionProgress {
   bool had_error = false;
   bool interrupted = false;      // by a cancel request or an administrator
   bool canceled = false;         // the running statement
-  bool follows_commit = false;   // Leftovers::traces includes those of earlier transactions
+  bool follows_commit = false;   // the server's traces include those of earlier transactions
   bool savepoints_lost = false;  // the failed block replaces one on a lost server
 };
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "wire/pg_frame.h"
+#include "pool/connection/message_cursor.h"
 
 namespace pgdba::pool {
 
@@ -11,11 +11,6 @@ namespace {
 constexpr size_t kDigestBlock = 4096, kKeptJournal = 4096;
 
 }  // namespace
-
-bool ends_batch(char request_type) {
-  return request_type == wire::frontend::sync || request_type == wire::frontend::query ||
-         request_type == wire::frontend::function_call;
-}
 
 void StreamDigest::add(std::string_view bytes, StatementTable::Digest hash) {
   size_ += bytes.size();
@@ -34,7 +29,6 @@ void Journal::clean_up() {
   begin_ = unsent_ = 0;
   needs_cleanup_ = abandoned_ = undigested_ = false;
   responses_ = {};
-  previous_names_.clear();
 }
 
 bool Journal::make_room(size_t more, size_t limit) {
@@ -52,7 +46,7 @@ bool Journal::make_room(size_t more, size_t limit) {
 void Journal::abandon() {
   std::string().swap(buffer_);
   begin_ = end_ = 0;
-  previous_names_.clear();
+  names_.clear(true);
   needs_cleanup_ = abandoned_ = true;
 }
 
@@ -66,7 +60,7 @@ void Journal::drop_first_batch(size_t unsent) {
   undigested_ = false;
   unsent_ = unsent;
   responses_ = {};
-  previous_names_.clear();
+  names_.clear();
 }
 
 void Journal::received(std::string_view responses, bool digested, StatementTable::Digest hash) {
@@ -77,25 +71,6 @@ void Journal::received(std::string_view responses, bool digested, StatementTable
   needs_cleanup_ = true;
   undigested_ = undigested_ || !digested;
   if (!undigested_) responses_.add(responses, hash);
-}
-
-void Journal::keep_name(std::string_view name, StatementRef previous) {
-  if (abandoned_) return;
-  needs_cleanup_ = true;
-  previous_names_.try_emplace(std::string(name), std::move(previous));
-}
-
-StatementNames Journal::names_before(StatementNames current) const {
-  current.unnamed = nullptr;
-  for (const auto& [name, statement] : previous_names_) {
-    if (name.empty())
-      current.unnamed = statement;
-    else if (statement)
-      current.named.set(name, statement);
-    else
-      current.named.remove(name);
-  }
-  return current;
 }
 
 }  // namespace pgdba::pool

@@ -4,11 +4,10 @@
 // journal never holds more than the size limit.
 #pragma once
 
-#include <map>
 #include <string>
 #include <string_view>
 
-#include "pool/prepared/statements.h"
+#include "pool/prepared/client_names.h"
 
 namespace pgdba::pool {
 
@@ -24,18 +23,13 @@ class StreamDigest {
   std::string block_;  // the hash of the previous block, followed by the bytes since
 };
 
-// The prepared statements of a session.
-struct StatementNames {
-  ClientStatements named;
-  StatementRef unnamed;
-};
-
 class Journal {
  public:
   void reset() {
     if (needs_cleanup_) [[unlikely]]
       clean_up();
     end_ = 0;
+    names_.clear();
   }
   void add(std::string_view requests, size_t limit) {
     if (end_ + requests.size() > buffer_.size() && !make_room(requests.size(), limit)) return;
@@ -48,8 +42,7 @@ class Journal {
 
   // Without `digested`, the transaction can no longer be repeated transparently.
   void received(std::string_view responses, bool digested, StatementTable::Digest hash);
-  // Called before a name changes. The empty name is the unnamed statement.
-  void keep_name(std::string_view name, StatementRef previous);
+  NameLog& names() { return names_; }
 
   [[nodiscard]] bool complete() const { return !abandoned_; }
   [[nodiscard]] bool comparable() const { return !undigested_; }
@@ -57,7 +50,7 @@ class Journal {
   [[nodiscard]] bool can_withhold() const { return complete() && comparable() && unsent_ == 0; }
   [[nodiscard]] std::string_view requests() const { return {buffer_.data() + begin_, end_ - begin_}; }
   [[nodiscard]] const StreamDigest& responses() const { return responses_; }
-  [[nodiscard]] StatementNames names_before(StatementNames current) const;
+  [[nodiscard]] StatementNames names_before(StatementNames current) const { return names_.undo(std::move(current)); }
 
  private:
   void clean_up();
@@ -69,10 +62,7 @@ class Journal {
   bool abandoned_ = false, undigested_ = false;
   size_t unsent_ = 0;
   StreamDigest responses_;
-  std::map<std::string, StatementRef, std::less<>> previous_names_;
+  NameLog names_;
 };
-
-// A batch consists of the requests that one ReadyForQuery answers.
-bool ends_batch(char request_type);
 
 }  // namespace pgdba::pool

@@ -7,7 +7,6 @@
 #include <string>
 #include <vector>
 
-#include "pool/connections.h"
 #include "pool/recovery/evidence.h"
 #include "pool/recovery/failed_transaction.h"
 
@@ -55,12 +54,5 @@ struct LostTransaction {
   bool follows_commit = false;   // some of these calls may belong to earlier, committed transactions
   bool commit_changes_session = false, rollback_changes_session = false;  // in a way that is not known
 };
-
-// Nothing: the session cannot continue on another server. Leaves the server's journal, and names_if_failed, to the
-// caller.
-std::optional<LostTransaction> describe_loss(const Server& server, const ParameterSpace& space,
-                                             const Settings& settings);
-
-StatementNames names_of(const Session& session);
 
 }  // namespace pgdba::pool

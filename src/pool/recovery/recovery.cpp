@@ -47,7 +47,7 @@ uint32_t Recovery::presumed_reads() const {
   return lost_.ending == Control::none ? std::max<uint32_t>(1, static_cast<uint32_t>(batches)) : 1;
 }
 
-void Recovery::judge_crash(CrashReport report) {
+void Recovery::note_crash_report(CrashReport report) {
   if (!lost_.running) return;
   const bool unexplained = lost_.cause == LossCause::closed && report == CrashReport::unavailable;
   suspected_ = suspected_ || unexplained || (lost_.cause != LossCause::crash && report == CrashReport::named);

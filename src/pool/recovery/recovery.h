@@ -11,7 +11,6 @@
 #include <string>
 #include <vector>
 
-#include "pool/directory.h"
 #include "pool/recovery/lost_transaction.h"
 #include "pool/recovery/primary_starts.h"
 
@@ -28,6 +27,13 @@ bool is_error_or_warning(const wire::Message& message);
 inline constexpr std::string_view kStandbyWait = "SyncRepWaitForLSN";
 // `body` is that of an ErrorResponse or NoticeResponse.
 bool raised_in(std::string_view body, std::string_view routine);
+
+// What the agent of a member reports about the process whose crash stopped its PostgreSQL.
+enum class CrashReport : uint8_t {
+  unavailable,  // the member is not managed by an agent that reports crashes
+  not_named,    // no report names this backend
+  named,        // this backend crashed, or an unidentified process did
+};
 
 // How long the outcome of a commit may stay unknown.
 inline Micros inquiry_limit(const Settings& settings) {
@@ -57,13 +63,13 @@ class Recovery {
   [[nodiscard]] uint32_t presumed_reads() const;
 
   void distrust_evidence() { lost_.outcome = Outcome::unknown; }
-  void judge_crash(CrashReport report);
+  void note_crash_report(CrashReport report);
   void cancel() { canceled_ = true; }
 
   // For a server that lists these starts.
   std::string inquiry(std::string_view starts);
   void inquiry_message(const wire::Message& message);
-  // False: the question has to be asked again later.
+  // False: the query has to be repeated later.
   bool inquiry_answered();
 
   // A run sends requests through the relay while the client's own input waits. Only a repetition has visible output.

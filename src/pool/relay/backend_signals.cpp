@@ -6,13 +6,8 @@
 
 #include "base/sql_lexer.h"
 #include "base/text.h"
-#include "pool/registry.h"
+#include "pool/pools/pins.h"
 #include "pool/relay/canceled_commits.h"
-#include "pool/relay/dispatcher.h"
-#include "pool/servers/assignment.h"
-#include "pool/servers/connector.h"
-#include "pool/servers/worker_sharing.h"
-#include "pool/session/session_tracker.h"
 
 namespace pgdba::pool {
 
@@ -44,7 +39,7 @@ uint32_t BackendSignals::backend_of(Client& caller, uint64_t number) {
   Call& call = call_of(caller);
   const auto [target, is_new] = call.targets.try_emplace(pid, Target{*worker, std::nullopt});
   if (is_new) {
-    const Hold request{call.id, worker_, pid, caller.server->address};
+    const Hold request{call.id, context_.worker, pid, caller.server->address};
     host_.post_to_worker(*worker, [request](WorkerTargets there) { there.signals.hold(request); });
   }
   if (!target->second.backend) incomplete_ = call.waits = true;
@@ -85,7 +80,7 @@ std::optional<BackendSignals::Translated> BackendSignals::translate(Client& call
   replace_in_text(caller, result.text, 0, text.size());
   replace_in_values(caller, result.values);
   if (!incomplete_) return result;
-  want_input(caller, false);
+  caller.want_input(false);
   return std::nullopt;
 }
 
@@ -96,10 +91,7 @@ void BackendSignals::answered(uint64_t call_id, uint32_t pid, uint32_t backend) 
   if (!std::ranges::all_of(call->targets, [](const auto& target) { return target.second.backend.has_value(); })) return;
   call->waits = false;
   Client& caller = *call->caller;
-  if (caller.server != nullptr)
-    caller.resume();
-  else if (caller.state == ClientState::idle)
-    caller.resume();
+  if (caller.server != nullptr || caller.state == ClientState::idle) caller.resume();
 }
 
 void BackendSignals::end_call(const Call& call, bool abandoned) {
@@ -115,22 +107,22 @@ void BackendSignals::hold(Hold request) {
   request.target = &*target;
   request.since = now();
   holds_.push_back(std::move(request));
-  ++target->session.signal_holds;
-  use<SessionTracker>().count_pins(*target, target->session.pins | trace::signaled);
+  target->session.count_signals(1);
+  count_pins(*target, target->session.pins() | trace::signaled);
   if (target->server != nullptr) return;
   // Its pin gives the pool room for one more server, which is for this client.
   Pool& pool = *target->pool;
   if (target->state == ClientState::idle) target->request_at = now();
-  target->queue.unlink();
+  target->unlink();
   target->state = ClientState::waiting;
-  want_input(*target, false);
+  target->want_input(false);
   pool.waiting.push_front(*target);
   pool.wake();
 }
 
 void BackendSignals::answer(Hold& hold, uint32_t backend) {
   hold.answered = true;
-  if (backend != 0) CanceledCommits::signal_begins(*hold.target->server);
+  if (backend != 0) signal_begins(*hold.target->server);
   host_.post_to_worker(hold.caller_worker, [call = hold.call, pid = hold.pid, backend](WorkerTargets there) {
     there.signals.answered(call, pid, backend);
   });
@@ -162,7 +154,7 @@ void BackendSignals::release(uint64_t call, bool abandoned) {
        hold = std::ranges::find(holds_, call, &Hold::call)) {
     Client& target = *hold->target;
     holds_.erase(hold);
-    --target.session.signal_holds;
+    target.session.count_signals(-1);
     let_go(target, abandoned);
   }
 }
@@ -170,24 +162,21 @@ void BackendSignals::release(uint64_t call, bool abandoned) {
 // `abandoned`: the caller has disconnected, and its statement may still send the signal.
 void BackendSignals::let_go(Client& target, bool abandoned) {
   Server* server = target.server;
-  if (server != nullptr && abandoned) {
-    server->close_when_free = true;
-    server->close_reason = "a signal may still reach it";
-  }
-  if (server != nullptr) CanceledCommits::signal_ended(*server, !abandoned);
-  if (target.session.signal_holds != 0) return;
+  if (server != nullptr && abandoned) server->close_later("a signal may still reach it");
+  if (server != nullptr) signal_ended(*server, !abandoned);
+  if (target.session.may_be_signaled()) return;
   if (server == nullptr || target.session_mode || target.replication) {
-    use<SessionTracker>().count_pins(target, target.session.pins & ~trace::signaled);
+    count_pins(target, target.session.pins() & ~trace::signaled);
     if (server != nullptr || !target.held.empty()) return;
-    target.queue.unlink();
+    target.unlink();
     target.state = ClientState::idle;
-    want_input(target, true);
-    return use<WorkerSharing>().publish(*target.pool);
+    target.want_input(true);
+    return publish(*target.pool);
   }
   // Otherwise the query follows the end of its transaction.
   const bool rests = server->internal_query == InternalQuery::none && server->requests.clean() &&
-                     server->transaction.status() == 'I' && server->ours.hidden == 0 && target.pass == 0;
-  if (rests) use<SessionTracker>().session_stays(*server);
+                     server->transaction.status() == 'I' && server->hidden_queries == 0 && target.pass == 0;
+  if (rests) server->session.tracker.check_if_needed(server->guard.active());
 }
 
 void BackendSignals::client_closed(const Client& client) {

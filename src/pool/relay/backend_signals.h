@@ -8,11 +8,11 @@
 
 #include <list>
 
-#include "pool/component.h"
+#include "pool/pools/registry.h"
 
 namespace pgdba::pool {
 
-class BackendSignals : Component<Assignment, Connector, Dispatcher, Registry, SessionTracker, WorkerSharing> {
+class BackendSignals : Component<Registry> {
  public:
   using Component::Component;
   // `text` and `values`, the end of a Bind, with the real process IDs. Nothing: the caller waits, and is resumed.

@@ -3,22 +3,14 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/closer.h"
 #include "pool/login/client_login.h"
-#include "pool/recovery/recovery_driver.h"
 #include "pool/relay/canceled_commits.h"
-#include "pool/relay/dispatcher.h"
-#include "pool/servers/assignment.h"
-#include "pool/servers/worker_sharing.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 
 namespace pgdba::pool {
 
 namespace {
-
-// In the last byte of a key: how many peers may still pass it on.
-constexpr uint8_t kHops = 3;
 
 // Why the requester's connection is closed, with PgBouncer's messages.
 constexpr CloseReason kSent{.text = {}, .log_text = kCancelDelivered};
@@ -27,37 +19,8 @@ constexpr CloseReason kIdle{.text = {}, .log_text = "cancel request for idle cli
 
 }  // namespace
 
-// Random, in PgBouncer's format: the first bit is 0. With peers, bytes 1 and 2 are peer_id and the last two bits are set.
-uint64_t CancelRequests::new_cancel_key(Client& client) {
-  constexpr int kAttempts = 64;  // with peers there are only 32,512 process IDs
-  for (int attempt = 0;; ++attempt) {
-    std::array<uint8_t, 8> bytes;
-    host_.random(bytes);
-    bytes[0] = std::max<uint8_t>(bytes[0] & 0x7f, 1);  // above every process ID of Linux
-    if (settings_.peer_id != 0) {
-      bytes[1] = static_cast<uint8_t>(settings_.peer_id & 0xff);
-      bytes[2] = static_cast<uint8_t>(settings_.peer_id >> 8);
-      bytes[7] |= kHops;
-    }
-    uint64_t key = 0;
-    for (const uint8_t byte : bytes) key = key << 8 | byte;
-    if (keys_.contains(key)) continue;
-    client.owns_pid = ledger_.claim_pid(static_cast<uint32_t>(key >> 32), worker_);
-    if (client.owns_pid || attempt >= kAttempts) return key;
-  }
-}
-
-void CancelRequests::add_key(Client& client) {
-  client.cancel_key = new_cancel_key(client);
-  keys_[client.cancel_key] = &client;
-}
-
-void CancelRequests::remove_key(const Client& client) {
-  if (client.cancel_key != 0) keys_.erase(client.cancel_key);
-}
-
-void CancelRequests::cancel_requested(Client& requester, wire::CancelKey key) {
-  requester.login->stage = LoginStage::cancelling;
+void CancelRequests::cancel_requested(Client& requester) {
+  wire::CancelKey key = *std::exchange(requester.login->cancel_key, std::nullopt);
   requester.request_at = now();
   if (key.secret.size() != 4) return requester.close(kFailed);
   if (settings_.peer_id != 0) {
@@ -82,8 +45,8 @@ void CancelRequests::cancel(const wire::CancelKey& key, bool ask_others, Client*
     if (requester != nullptr) requester->close(why);
   };
   if (key.secret.size() != 4) return none(kFailed);
-  auto found = keys_.find(static_cast<uint64_t>(key.pid) << 32 | wire::load_u32(key.secret.data()));
-  if (found == keys_.end()) {
+  Client* found = use<Registry>().find_key(static_cast<uint64_t>(key.pid) << 32 | wire::load_u32(key.secret.data()));
+  if (found == nullptr) {
     if (ask_others && requester != nullptr && host_.cancel_for(*requester, key)) {
       wait_for_cancel(*requester);
       return;
@@ -91,29 +54,28 @@ void CancelRequests::cancel(const wire::CancelKey& key, bool ask_others, Client*
     if (ask_others) host_.cancel_elsewhere(key);
     return none(kFailed);
   }
-  Client& client = *found->second;
+  Client& client = *found;
   if (client.recovery && use<RecoveryDriver>().cancel(client)) return none(kSent);
   if (client.server != nullptr && client.server->internal_query == InternalQuery::catalog) {  // its statement has not been sent
-    client.server->close_when_free = true;
-    client.server->close_reason = "its client has canceled";
+    client.server->close_later("its client has canceled");
     use<Assignment>().requeue(client);
   }
-  if (client.state == ClientState::waiting || (client.state == ClientState::active && client.queue.is_linked())) {
+  if (client.state == ClientState::waiting || (client.state == ClientState::active && client.is_linked())) {
     cancel_waiting(client);
     return none(kSent);
   }
   if (client.server == nullptr || client.server->internal_query != InternalQuery::none || client.server->requests.empty()) return none(kIdle);
-  if (client.server->ours.restoring) return none(kIdle);  // its statement has ended, and no other has been sent
+  if (client.server->session.settings.restores()) return none(kIdle);  // its statement has ended, and no other has been sent
   cancel_server(*client.server, requester);
 }
 
 void CancelRequests::wait_for_cancel(Client& requester) {
-  requester.queue.unlink();
+  requester.unlink();
   cancelers_.push_back(requester);
 }
 
 void CancelRequests::cancel_server(Server& server, Client* requester) {
-  server.guard.interrupted = server.guard.canceled = true;
+  server.guard.cancel();
   if (requester != nullptr) {
     requester->login->cancels = server.id;
     requester->login->cancel_sent = !server.being_canceled;
@@ -132,7 +94,7 @@ void CancelRequests::cancel_server(Server& server, Client* requester) {
 
 void CancelRequests::send_to_backend(Server& server) {
   server.being_canceled = true;
-  CanceledCommits::signal_begins(server);
+  signal_begins(server);
   host_.send_cancel(server);
 }
 
@@ -158,23 +120,21 @@ void CancelRequests::cancel_waiting(Client& client) {
   }
   if (!whole) return;
   client.held.erase(0, at);
-  client.session.repeated = false;  // the canceled transaction may have been a repetition
-  if (uint32_t& reads = client.session.repeated_reads; reads != 0) reads = client.held.empty() ? 0 : reads - 1;
-  client.queue.unlink();
-  use<WorkerSharing>().publish(*client.pool);
+  client.recovery.transaction_ended(!client.held.empty());  // it may have been a repetition
+  client.unlink();
+  publish(*client.pool);
   if (client.server == nullptr) client.state = ClientState::idle;
-  send_error(client, "ERROR", "57014", "canceling statement due to user request");
-  std::string answer;
+  std::string answer = lost_transaction_error(true);
   wire::append_ready_for_query(answer, 'I');
-  send(client, answer);
-  want_input(client, true);
+  client.send(answer);
+  client.want_input(true);
   if (!client.held.empty()) client.resume();
 }
 
 void CancelRequests::cancel_sent(Server& server, bool delivered) {
-  if (server.dead || !server.being_canceled) return;
+  if (!server.being_canceled) return;
   server.being_canceled = false;
-  CanceledCommits::signal_ended(server, delivered);
+  signal_ended(server, delivered);
   bool again = std::exchange(server.cancel_again, false);
   for (auto at = cancelers_.begin(); at != cancelers_.end();) {
     Client& requester = *at;

@@ -5,19 +5,17 @@
 // stays open until then, because libpq waits for it to close.
 #pragma once
 
-#include <unordered_map>
-
-#include "pool/component.h"
+#include "pool/pools/registry.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/recovery_driver.h"
 
 namespace pgdba::pool {
 
-class CancelRequests : Component<Assignment, Closer, Dispatcher, RecoveryDriver, WorkerSharing> {
+class CancelRequests : Component<Assignment, RecoveryDriver, Registry> {
  public:
   using Component::Component;
-  void add_key(Client& client);
-  void remove_key(const Client& client);
   // For a connection whose first packet is a CancelRequest.
-  void cancel_requested(Client& requester, wire::CancelKey key);
+  void cancel_requested(Client& requester);
   // `ask_others`: the key may belong to a client of another worker.
   void cancel(const wire::CancelKey& key, bool ask_others, Client* requester);
   // Sends the requests that waited until the server reached the client's own statements.
@@ -29,13 +27,11 @@ class CancelRequests : Component<Assignment, Closer, Dispatcher, RecoveryDriver,
   void tick();
 
  private:
-  uint64_t new_cancel_key(Client& client);
   void wait_for_cancel(Client& requester);
   void cancel_server(Server& server, Client* requester);
   void send_to_backend(Server& server);
   void cancel_waiting(Client& client);
 
-  std::unordered_map<uint64_t, Client*> keys_;
   ClientQueue cancelers_;  // requesters whose request is in progress
 };
 

@@ -4,8 +4,6 @@
 #include <array>
 #include <utility>
 
-#include "pool/recovery/commit_confirmer.h"
-#include "pool/relay/response_relay.h"
 #include "wire/pg_frame.h"
 
 namespace pgdba::pool {
@@ -57,7 +55,7 @@ Acknowledges acknowledges_commit(const Server& server, std::string_view in) {
   const wire::Scan scan = wire::read_message(in, message, kMaxSeen);
   if (scan != wire::Scan::complete)
     return scan == wire::Scan::incomplete ? Acknowledges::undecided : Acknowledges::possibly;
-  if (server.guard.active() && server.guard.commit == CommitState::unsent) return Acknowledges::no;
+  if (server.guard.active() && server.guard.progress().commit == CommitState::unsent) return Acknowledges::no;
   if (message.type == wire::backend::ready_for_query)
     return message.body == "I" && !server.overlap.rolled_back ? Acknowledges::possibly : Acknowledges::no;
   const std::string_view tag = tag_of(message);
@@ -84,21 +82,21 @@ size_t take_run(Server& server, std::string_view in) {
 
 }  // namespace
 
-void CanceledCommits::signal_begins(Server& server) {
+void signal_begins(Server& server) {
   if (can_commit_on(server)) server.overlap.until = CancelOverlap::kUnbounded;
 }
 
-void CanceledCommits::signal_ended(Server& server, bool settled) {
+void signal_ended(Server& server, bool settled) {
   CancelOverlap& overlap = server.overlap;
   if (!overlap.active()) return;
   overlap.permanent = overlap.permanent || !settled;
   if (overlap.permanent && !std::exchange(server.close_when_free, true))
     server.close_reason = "a signal may still reach it";
-  const bool more = server.being_canceled || (server.client != nullptr && server.client->session.signal_holds != 0);
+  const bool more = server.being_canceled || (server.client != nullptr && server.client->session.may_be_signaled());
   if (!overlap.permanent && !more) overlap.until = server.requests.next_number();
 }
 
-bool CanceledCommits::wait_was_canceled(Server& server) {
+bool wait_was_canceled(Server& server) {
   if (!can_commit_on(server) || server.requests.empty()) return false;
   CancelOverlap& overlap = server.overlap;
   return std::exchange(overlap.until, std::max(overlap.until, server.requests.next_number())) == 0;
@@ -107,7 +105,7 @@ bool CanceledCommits::wait_was_canceled(Server& server) {
 size_t CanceledCommits::forward(Server& server, std::string_view in) {
   if (CommitConfirmer::awaits(server)) {
     // Reading continues up to this size, so that the loss of the server is noticed.
-    if (in.size() > kMaxSeen) want_input(server, false);
+    if (in.size() > kMaxSeen) server.want_input(false);
     return 0;
   }
   const Client* client = server.client;
@@ -129,9 +127,9 @@ size_t CanceledCommits::forward(Server& server, std::string_view in) {
     run = run.substr(0, take_run(server, run));
     const size_t relayed = use<ResponseRelay>().forward(server, run);
     done += relayed;
-    if (done == in.size() || server.dead || client->dead) return in.size();
+    if (done == in.size() || server.closing() || client->closing()) return in.size();
     const bool relays =
-        server.client == client && server.internal_query == InternalQuery::none && server.ours.hidden == 0;
+        server.client == client && server.internal_query == InternalQuery::none && server.hidden_queries == 0;
     if (relayed < run.size() || !relays) return done;
   }
 }

@@ -2,22 +2,11 @@
 
 #include <algorithm>
 
-#include "pool/closer.h"
 #include "pool/login/client_login.h"
-#include "pool/login/server_login.h"
-#include "pool/recovery/orphans.h"
-#include "pool/recovery/recovery_driver.h"
-#include "pool/relay/canceled_commits.h"
-#include "pool/relay/internal_queries.h"
-#include "pool/relay/request_relay.h"
-#include "pool/relay/response_relay.h"
-#include "pool/servers/assignment.h"
-#include "pool/session/session_settings.h"
 
 namespace pgdba::pool {
 
 void Dispatcher::client_input(Client& client, std::string_view bytes) {
-  if (client.dead) return;
   client.input_at = now();
   if (client.recovery && !bytes.empty()) [[unlikely]]
     return use<RecoveryDriver>().input(client, bytes);
@@ -31,13 +20,14 @@ void Dispatcher::client_input(Client& client, std::string_view bytes) {
   size_t done = 0;
   if (client.state == ClientState::login) {
     done = use<ClientAuthenticator>().input(client, bytes);
+    if (client.login && client.login->cancel_key) use<CancelRequests>().cancel_requested(client);
   } else if (client.pool != nullptr) {
     client.pool->stats.received += fresh;
   }
   // Each step can change the state, and the next one continues with the remaining input.
-  if (!client.dead && client.state == ClientState::console) done += host_.console_input(client, bytes.substr(done));
-  if (!client.dead && client.state == ClientState::idle) done += idle_input(client, bytes.substr(done));
-  if (!client.dead && client.state == ClientState::active && client.server->internal_query == InternalQuery::none) {
+  if (takes_input(client, ClientState::console)) done += host_.console_input(client, bytes.substr(done));
+  if (takes_input(client, ClientState::idle)) done += idle_input(client, bytes.substr(done));
+  if (takes_input(client, ClientState::active) && client.server->internal_query == InternalQuery::none) {
     if (client.server->copying) client.server->copied_at = now();
     done += use<RequestRelay>().forward(client, bytes.substr(done));
   }
@@ -45,10 +35,10 @@ void Dispatcher::client_input(Client& client, std::string_view bytes) {
 }
 
 void Dispatcher::resume(Conn& conn) {
-  if (conn.dead) return;
+  if (conn.closing()) return;
   if (!conn.is_client) return server_input(static_cast<Server&>(conn), {});
   auto& client = static_cast<Client&>(conn);
-  if (client.server != nullptr && client.server->internal_query == InternalQuery::none) pace(client, *client.server);
+  if (client.server != nullptr && client.server->internal_query == InternalQuery::none) client.pace(*client.server);
   client_input(client, {});
 }
 
@@ -98,22 +88,20 @@ size_t Dispatcher::idle_input(Client& client, std::string_view in) {
 }
 
 void Dispatcher::drained(Conn& conn) {
-  if (conn.dead) return;
   conn.backlog = false;
   if (conn.is_client) {
     auto& client = static_cast<Client&>(conn);
     if (client.server != nullptr) {
-      pace(*client.server, client);
-      if (client.server->internal_query == InternalQuery::none) pace(client, *client.server);
+      client.server->pace(client);
+      if (client.server->internal_query == InternalQuery::none) client.pace(*client.server);
     }
   } else {
     auto& server = static_cast<Server&>(conn);
-    if (server.client != nullptr && server.internal_query == InternalQuery::none) pace(*server.client, server);
+    if (server.client != nullptr && server.internal_query == InternalQuery::none) server.client->pace(server);
   }
 }
 
 void Dispatcher::server_input(Server& server, std::string_view bytes) {
-  if (server.dead) return;
   if (server.state == ServerState::connecting) return;
   std::string joined;
   if (!server.held.empty()) {
@@ -130,16 +118,16 @@ void Dispatcher::server_input(Server& server, std::string_view bytes) {
     done = use<InternalQueries>().responses(server, bytes);
   } else if (server.client != nullptr) {
     if (server.copying) server.copied_at = now();
-    if (server.ours.hidden != 0) [[unlikely]] {
-      const bool held = server.reset.holds_input;
-      done = use<SessionSettings>().hidden_responses(server, bytes);
+    if (server.hidden_queries != 0) [[unlikely]] {
+      const bool held = server.session.reset.holds_input();
+      done = use<HiddenQueries>().responses(server, bytes);
       // At once, so that the rest of a pipeline runs on the same server.
-      if (held && !server.reset.holds_input && !server.dead) resume(*server.client);
+      if (held && !server.session.reset.holds_input() && !server.closing()) resume(*server.client);
     }
-    if (done < bytes.size() && server.ours.hidden == 0 && !server.overlap.active())
+    if (done < bytes.size() && server.hidden_queries == 0 && !server.overlap.active())
       done += use<ResponseRelay>().forward(server, {bytes.data() + done, bytes.size() - done});
     // The relay stops at a warning that activates the overlap.
-    if (done < bytes.size() && server.overlap.active() && server.ours.hidden == 0) [[unlikely]]
+    if (done < bytes.size() && server.overlap.active() && server.hidden_queries == 0) [[unlikely]]
       done += use<CanceledCommits>().forward(server, bytes.substr(done));
   } else {
     done = use<InternalQueries>().idle_responses(server, bytes);

@@ -3,12 +3,23 @@
 // Invariant: bytes that have not been consumed stay in Conn::held, and are presented again before any later ones.
 #pragma once
 
-#include "pool/component.h"
+#include "pool/login/client_login.h"
+#include "pool/relay/cancel.h"
+#include "pool/relay/canceled_commits.h"
+#include "pool/relay/hidden_queries.h"
+#include "pool/relay/internal_queries.h"
+#include "pool/relay/request_relay.h"
+#include "pool/relay/response_relay.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/orphans.h"
+#include "pool/servers/recovery_driver.h"
+#include "pool/servers/server_login.h"
 
 namespace pgdba::pool {
 
-class Dispatcher : Component<Assignment, CanceledCommits, ClientAuthenticator, Closer, InternalQueries, Orphans,
-                             RecoveryDriver, RequestRelay, ResponseRelay, ServerAuthenticator, SessionSettings> {
+class Dispatcher
+    : Component<Assignment, CancelRequests, CanceledCommits, ClientAuthenticator, HiddenQueries, InternalQueries,
+                Orphans, RecoveryDriver, RequestRelay, ResponseRelay, ServerAuthenticator> {
  public:
   using Component::Component;
   void client_input(Client& client, std::string_view bytes);

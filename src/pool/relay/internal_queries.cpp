@@ -3,25 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/catalog/catalog_reader.h"
-#include "pool/closer.h"
-#include "pool/login/connect_failures.h"
-#include "pool/login/login_checks.h"
-#include "pool/login/server_kind.h"
-#include "pool/login/server_verifier.h"
-#include "pool/login/unix_socket.h"
-#include "pool/recovery/commit_confirmer.h"
-#include "pool/recovery/recovery.h"
-#include "pool/recovery/recovery_driver.h"
-#include "pool/relay/output.h"
-#include "pool/relay/relay_text.h"
-#include "pool/relay/response_relay.h"
-#include "pool/servers/assignment.h"
-#include "pool/servers/replica_reads.h"
-#include "pool/session/placeholders.h"
-#include "pool/session/session_reset.h"
-#include "pool/session/session_settings.h"
-#include "pool/session/session_tracker.h"
+#include "pool/pools/pins.h"
 #include "wire/pg_build.h"
 #include "wire/pg_parse.h"
 
@@ -36,10 +18,10 @@ bool unasked(char type) {
 }
 
 void read_result(Server& server, char type, std::string_view body) {
-  if (server.reading) return server.reading->query.read({type, body});
+  if (server.catalog.reads()) return server.catalog.read({type, body});
   if (server.confirmation) return CommitConfirmer::read(server, {type, body});
   if (type != wire::backend::data_row) return;
-  if (server.internal_query == InternalQuery::session) server.left.query->read_row(body);
+  if (server.internal_query == InternalQuery::session) server.session.tracker.query().read_row(body);
   if (server.internal_query == InternalQuery::login) server.login_query->read_row(body);
   if (server.internal_query != InternalQuery::verify && server.internal_query != InternalQuery::position) return;
   server.arrival.row.clear();
@@ -51,57 +33,81 @@ void read_result(Server& server, char type, std::string_view body) {
 
 }  // namespace
 
-void InternalQueries::start(Server& server, InternalQuery kind, std::string_view sql) {
-  server.naming.own_unnamed = false;  // a Query ends it
-  std::string message;
-  wire::append_query(message, sql);
-  start_messages(server, kind, message);
-}
-
-void InternalQueries::start_messages(Server& server, InternalQuery kind, std::string_view messages) {
-  server.internal_query = kind;
-  if (server.client == nullptr) move_to(server, ServerState::busy, server.pool->busy);
-  send(server, messages);
-}
-
 void InternalQueries::finished(Server& server) {
-  const InternalQuery kind = server.internal_query;
-  server.internal_query = InternalQuery::none;
-  if (kind == InternalQuery::parameters) {
-    Client& client = *server.client;
-    if (!std::exchange(server.ours.refusal, {}).empty())
-      return use<Assignment>().requeue(client);  // with one setting fewer
-    use<SessionSettings>().settings_fit(server);
-    if (held(*server.pool))
-      use<Assignment>().requeue(client);
-    else
-      client.resume();
-    return;
+  Assignment& assignment = use<Assignment>();
+  Client* client = server.client;
+  const InternalQuery kind = std::exchange(server.internal_query, InternalQuery::none);
+  switch (kind) {
+    case InternalQuery::parameters:
+      return server.session.settings.query_answered() && !held(*server.pool) ? client->resume()
+                                                                             : assignment.requeue(*client);
+    case InternalQuery::handover: server.session.reset.query_answered(); return assignment.requeue(*client);
+    case InternalQuery::verify: return use<ServerVerifier>().verify_answered(server);
+    case InternalQuery::identify: return use<ServerVerifier>().verify(server);
+    case InternalQuery::connect_query: return use<ServerVerifier>().connect_query_done(server);
+    case InternalQuery::inquiry: return use<RecoveryDriver>().inquiry_answered(server);
+    case InternalQuery::login: return login_checked(server);
+    case InternalQuery::session: return session_checked(server);
+    case InternalQuery::catalog:
+      if (server.catalog.continues()) return server.query_started();
+      return client != nullptr ? assignment.requeue(*client) : assignment.poll_ended(server);
+    case InternalQuery::position:
+      if (use<ReplicaReads>().position_answered(server)) assignment.requeue(*client);
+      return;
+    case InternalQuery::confirmation:
+      if (use<CommitConfirmer>().answered(server)) assignment.query_ended(server);
+      return;
+    case InternalQuery::reset: server.session.tracker.discarded(); [[fallthrough]];
+    default: return assignment.query_ended(server);
   }
-  if (kind == InternalQuery::handover) return use<SessionReset>().query_answered(server);
-  if (kind == InternalQuery::verify)
-    return server.arrival.witness_port != 0 ? use<UnixSocketSwitch>().witness_answered(server)
-                                            : use<ServerVerifier>().verify_answered(server);
-  if (kind == InternalQuery::identify) return use<ServerVerifier>().verify(server);
-  if (server.reading) return use<CatalogReader>().answered(server);
-  if (kind == InternalQuery::connect_query) return use<ServerVerifier>().connect_query_done(server);
-  if (kind == InternalQuery::session) return use<SessionTracker>().session_known(server);
-  if (kind == InternalQuery::position) return use<ReplicaReads>().position_answered(server);
-  if (kind == InternalQuery::inquiry) return use<RecoveryDriver>().inquiry_answered(server);
-  if (kind == InternalQuery::confirmation) return use<CommitConfirmer>().answered(server);
-  if (kind == InternalQuery::login) return use<LoginChecks>().answered(server);
-  if (kind == InternalQuery::check) server.check.used = false;
-  if (kind == InternalQuery::reset) server.left.unclean = false;
-  if (server.close_when_free) {
-    server.close(server.close_reason);
-    return;
+}
+
+void InternalQueries::login_checked(Server& server) {
+  switch (use<LoginChecks>().answered(server)) {
+    case LoginChecks::Next::wait: return;
+    case LoginChecks::Next::accept: return use<ServerVerifier>().probe_done(server);
+    case LoginChecks::Next::fail:
+      return use<ConnectFailures>().login_failed(server,
+                                                 {.text = server.close_reason, .sqlstate = "08006", .at = now()});
+    case LoginChecks::Next::resume: return server.client->resume();
+    case LoginChecks::Next::requeue: return use<Assignment>().requeue(*server.client);
+    case LoginChecks::Next::idle: return use<Assignment>().query_ended(server);
   }
-  use<Assignment>().make_idle(server);
+}
+
+void InternalQueries::session_checked(Server& server) {
+  SessionTracker& tracker = server.session.tracker;
+  if (server.catalog.reads()) {
+    if (!server.catalog.continues()) tracker.send_check();
+    return server.query_started();
+  }
+  const std::optional<uint32_t> pins = tracker.answered();
+  if (!pins) return server.query_started();
+  Client* client = server.client;
+  if (client == nullptr) {
+    if (server.login) return use<ServerVerifier>().add_to_pool(server);
+    tracker.leave_behind(*pins);
+    if (server.being_canceled) return;  // CancelRequests::cancel_sent() recycles it
+    return use<Assignment>().recycle(server);
+  }
+  if ((*pins & trace::prepared) == 0 && client->rewrite) client->statements.forget_server_names();
+  if ((*pins & trace::signaled) != 0 && !client->session.may_be_signaled()) {  // released while the query was running
+    count_pins(*client, *pins);
+    return tracker.check(trace::signaled, server.guard.active());
+  }
+  if (*pins != 0) return pin(*client, *pins);
+  count_pins(*client, 0);
+  use<Assignment>().release(server);
+  if (!client->held.empty()) client->resume();
 }
 
 void InternalQueries::failed(Server& server, std::string_view error_body) {
-  if (server.internal_query == InternalQuery::identify) return use<ServerKind>().rejected(server, error_body);
-  if (server.internal_query == InternalQuery::handover) return use<SessionReset>().query_failed(server, error_body);
+  if (server.internal_query == InternalQuery::identify) {
+    if (const auto failure = use<ServerKind>().rejected(server, error_body))
+      use<ConnectFailures>().login_failed(server, *failure);
+    return;
+  }
+  if (server.internal_query == InternalQuery::handover) return server.session.reset.query_failed(error_body);
   const auto fields = wire::parse_error_response(error_body);
   const std::string said = fields ? ": " + std::string(fields->message) : std::string();
   const std::string why = "internal query failed" + said;
@@ -111,14 +117,11 @@ void InternalQueries::failed(Server& server, std::string_view error_body) {
   }
   const bool timed_out = fields && fields->sqlstate == "57014" &&
                          (has_short_timeout(server.parameters->own) || (server.start && server.start->short_timeout));
-  if (server.client != nullptr && (timed_out || is_caused_by_earlier_client(server, said))) {
-    server.close_when_free = true;
-    server.close_reason = why;
+  if (server.client != nullptr && (timed_out || server.is_caused_by_earlier_client(said))) {
+    server.close_later(why);
     use<Assignment>().requeue(*server.client);
   } else if (Client* client = server.client; client != nullptr) {
-    // The client is closed first, so that it does not also receive the error for a lost server.
-    server.client = nullptr;
-    client->server = nullptr;
+    server.detach();
     const std::string text = "invalid server parameter" + said;
     if (fields) host_.log(LogLevel::warning, &server, "varcache_apply failed: " + std::string(fields->severity) + said);
     client->close({.sqlstate = fields ? fields->sqlstate : "08P01", .text = text});
@@ -154,10 +157,10 @@ size_t InternalQueries::idle_responses(Server& server, std::string_view in) {
     }
     if (in.size() - done < size) return done;
     if (type == wire::backend::parameter_status)
-      use<ResponseRelay>().on_parameter(server, in.substr(done + wire::kHeadSize, size - wire::kHeadSize));
+      use<SessionReports>().parameter_status(server, in.substr(done + wire::kHeadSize, size - wire::kHeadSize));
     if (type == wire::backend::notification_response && server.internal_query == InternalQuery::session &&
         server.client != nullptr)
-      use<RelayOutput>().send_notification(server, in.substr(done, size));
+      SessionReports::send_notification(server, in.substr(done, size));
     done += size;
   }
   return done;
@@ -167,19 +170,12 @@ size_t InternalQueries::idle_responses(Server& server, std::string_view in) {
 bool InternalQueries::survives_error(Server& server, std::string_view message) {
   const std::string_view body = message.substr(wire::kHeadSize);
   const wire::ErrorFields fields = wire::parse_error_response(body).value_or(wire::ErrorFields{});
-  if (server.internal_query == InternalQuery::parameters) {
-    const std::string notice =
-        drop_rejected_placeholder(parameters_, server.client->session, fields.sqlstate, fields.message);
-    if (!notice.empty()) {
-      send(*server.client, notice);
-      server.ours.refusal = fields.message;
-      return true;
-    }
-  }
+  if (server.internal_query == InternalQuery::parameters && server.session.settings.drops_parameter(fields))
+    return true;
   if (server.internal_query == InternalQuery::session) {
-    if (!server.reading) server.left.query->read_error(fields.sqlstate);
+    if (!server.catalog.reads()) server.session.tracker.query().read_error(fields.sqlstate);
     if (fields.severity != "FATAL" || server.client == nullptr) return true;
-    send(*server.client, message);
+    server.client->send(message);
     server.parting.said_goodbye = true;
   } else if (server.internal_query == InternalQuery::login) {
     server.login_query->read_error(body);
@@ -208,14 +204,14 @@ size_t InternalQueries::responses(Server& server, std::string_view in) {
       return in.size();
     }
     if (in.size() - done < size) {
-      const bool reads_catalog = server.reading || server.internal_query == InternalQuery::inquiry;
+      const bool reads_catalog = server.catalog.reads() || server.internal_query == InternalQuery::inquiry;
       if (size <= (reads_catalog ? kLargestCatalogRow : kMaxSeen)) return done;
       if (reads_catalog) {
         server.close("a definition in the catalog is too large");
         return in.size();
       }
       if (server.internal_query == InternalQuery::session)
-        server.left.query->failed = true;  // a value that cannot be read still exists
+        server.session.tracker.query().failed = true;  // a value that cannot be read still exists
       server.pass = static_cast<uint32_t>(size - (in.size() - done));
       return in.size();
     }
@@ -223,12 +219,12 @@ size_t InternalQueries::responses(Server& server, std::string_view in) {
     done += size;
     if (use<RecoveryDriver>().ends_server(server, {type, body})) return in.size();
     if (server.internal_query == InternalQuery::inquiry) server.client->recovery->inquiry_message({type, body});
-    if (type == wire::backend::parameter_status) use<ResponseRelay>().on_parameter(server, body);
-    if (type == wire::backend::command_complete) use<ResponseRelay>().on_complete_tag(server, body);
+    if (type == wire::backend::parameter_status) use<SessionReports>().parameter_status(server, body);
+    if (type == wire::backend::command_complete) use<SessionReports>().command_completed(server, body);
     // The client may have just run LISTEN.
     if (type == wire::backend::notification_response && server.internal_query == InternalQuery::session &&
         server.client != nullptr)
-      use<RelayOutput>().send_notification(server, in.substr(done - size, size));
+      SessionReports::send_notification(server, in.substr(done - size, size));
     read_result(server, type, body);
     if (type == wire::backend::error_response && !survives_error(server, in.substr(done - size, size)))
       return in.size();
@@ -241,12 +237,9 @@ size_t InternalQueries::responses(Server& server, std::string_view in) {
         return in.size();
       }
       // No other response may follow, because it would be attributed to the next request.
-      if (done < in.size()) {
-        done += idle_responses(server, in.substr(done));
-        if (server.dead || done < in.size()) {
-          server.close("server sent an unexpected message");
-          return in.size();
-        }
+      if (done < in.size() && (done + idle_responses(server, in.substr(done)) < in.size() || server.closing())) {
+        server.close("server sent an unexpected message");
+        return in.size();
       }
       finished(server);
       return in.size();

@@ -1,20 +1,24 @@
-// Runs the pooler's own queries on a server, and reads the messages of idle servers.
+// Reads the responses to the pooler's own queries, and the messages of idle servers.
 //
-// Invariant: a server runs one internal query at a time, and no request of a client is sent to it meanwhile. When the
-// query has ended, the component that started it continues.
+// Invariant: when a query has ended, its server runs another one, continues with its client, or returns to the pool.
 #pragma once
 
-#include "pool/component.h"
+#include "pool/login/login_checks.h"
+#include "pool/relay/session_reports.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/commit_confirmer.h"
+#include "pool/servers/connect_failures.h"
+#include "pool/servers/recovery_driver.h"
+#include "pool/servers/replica_reads.h"
+#include "pool/servers/server_kind.h"
+#include "pool/servers/server_verifier.h"
 
 namespace pgdba::pool {
 
-class InternalQueries : Component<Assignment, CatalogReader, Closer, CommitConfirmer, ConnectFailures, LoginChecks,
-                                  RecoveryDriver, RelayOutput, ReplicaReads, ResponseRelay, ServerKind, ServerVerifier,
-                                  SessionReset, SessionSettings, SessionTracker, UnixSocketSwitch> {
+class InternalQueries : Component<Assignment, CommitConfirmer, ConnectFailures, LoginChecks, RecoveryDriver,
+                                  ReplicaReads, ServerKind, ServerVerifier, SessionReports> {
  public:
   using Component::Component;
-  void start(Server& server, InternalQuery kind, std::string_view sql);
-  void start_messages(Server& server, InternalQuery kind, std::string_view messages);
   // For a server with no outstanding response. Anything but an asynchronous message closes it.
   size_t idle_responses(Server& server, std::string_view in);
   // Reads the responses to an internal query. Most errors close the server.
@@ -22,6 +26,8 @@ class InternalQueries : Component<Assignment, CatalogReader, Closer, CommitConfi
 
  private:
   void finished(Server& server);
+  void login_checked(Server& server);
+  void session_checked(Server& server);
   void failed(Server& server, std::string_view error_body);
   bool survives_error(Server& server, std::string_view message);
 };

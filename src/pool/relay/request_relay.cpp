@@ -4,21 +4,8 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/closer.h"
-#include "pool/prepared/statement_relay.h"
-#include "pool/recovery/commit_guard.h"
-#include "pool/recovery/journal.h"
-#include "pool/recovery/query_block.h"
-#include "pool/relay/backend_signals.h"
-#include "pool/relay/batch.h"
-#include "pool/relay/internal_requests.h"
-#include "pool/relay/output.h"
-#include "pool/relay/relay_text.h"
-#include "pool/servers/routing.h"
-#include "pool/session/sequence_values.h"
-#include "pool/session/session_reset.h"
-#include "pool/session/session_tracker.h"
-#include "pool/session/startup_resets.h"
+#include "pool/connection/internal_requests.h"
+#include "pool/pools/pins.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
@@ -55,84 +42,67 @@ bool names_statement(char type, std::string_view message) {
   return body.size() <= before || body[before] != 0;
 }
 
-// Autocommit reads are recorded inline, without a call of CommitGuard.
-bool only_reads(const Server& server) { return !server.guard.complex && server.left.traces.kinds == 0; }
+bool refuses_statement(Client& client, const Traces& traces) { return client.server->session.tracker.refuses(traces) || refuses_pin(client, traces); }
+
+// True: the current request waits for all earlier ones.
+bool waits_for_responses(Server& server) {
+  server.hold_until_answered();
+  return server.guard.holds_request();
+}
 
 }  // namespace
-
-bool RequestRelay::waits_for_names(Client& client) {
-  Server& server = *client.server;
-  if (server.naming.forgets && !server.naming.looks && !server.naming.stalled && server.requests.needs_flush()) use<InternalRequests>().append_flush();
-  use<RelayOutput>().flush_to_server(server);
-  use<RelayOutput>().emit_fakes(client);  // these are answered
-  server.naming.stalled = names_in_doubt(server);
-  if (server.naming.stalled) want_input(client, false);
-  return server.naming.stalled;
-}
 
 // No earlier request is outstanding. False: the session waits while the primary moves.
 [[gnu::always_inline]] inline bool RequestRelay::begin_requests(Client& client, const MessageCursor& cursor, bool starts_here) {
   Server& server = *client.server;
   server.transaction.requests_begin(server.requests.unsynced());
-  const bool continues = std::exchange(server.guard.waiting, false) && server.guard.commit != CommitState::ended;
-  use<CommitGuard>().requests_begin(client, server, now());
-  if (continues) [[unlikely]] return true;
-  if ((client.session_mode || client.session.pins != 0) && starts_here && use<Routing>().session_waits(client, {cursor.at, cursor.have()})) return false;
+  if (server.guard.requests_begin()) [[unlikely]] return true;
+  if ((client.session_mode || client.session.pins() != 0) && starts_here && use<Routing>().session_waits(client, {cursor.at, cursor.have()})) return false;
   client.request_at = now();
   if (server.transaction.status() == 'I') client.transaction_at = now();
-  if (server.reset.due) use<SessionReset>().send_pipeline(server);
-  if (!server.ours.preface.empty() && server.ours.hidden == 0) [[unlikely]] {
-    use<Batch>().pass(server.ours.preface);
-    ++server.ours.hidden;
+  ServerSession& session = server.session;
+  if (session.reset.due()) {
+    if (session.reset.changes_constants()) server.statements.invalidate();
+    session.reset.send_pipeline(!client.recovery, client.statements.unnamed());
+    session.settings.follow_reset();
   }
+  session.settings.send_preface();
   // A client that may call lastval() starts without another client's values: no text shows whether an INSERT uses a sequence.
-  if (server.left.stranger && client.session.asks_sequences) [[unlikely]] {
-    if (starts_here && client.pass == 0 && server.requests.clean()) use<SequenceValues>().discard(server);
+  if (server.session.sequences.foreign() && client.session.asks_sequences()) [[unlikely]] {
+    if (starts_here && client.pass == 0 && server.requests.clean()) server.session.sequences.discard();
   }
   return true;
 }
 
-void RequestRelay::flush_and_close(Client& client, const MessageCursor& cursor, const CloseReason& reason) {
-  use<Batch>().pass(cursor.run, cursor.at);
-  use<RelayOutput>().flush_to_server(*client.server);
-  use<RelayOutput>().emit_fakes(client);
-  client.close(reason);
-}
-
 [[gnu::always_inline]] inline Step RequestRelay::take_query(Client& client, MessageCursor& cursor) {
   Server& server = *client.server;
-  const bool tracked = client.session.tracking != Tracking::off, whole = cursor.whole();
+  const bool tracked = client.tracking != Tracking::off, whole = cursor.whole();
   if (!whole && ((client.rewrite && cursor.have() < kSeenOfQuery) || (tracked && cursor.size <= kCollectText))) return Step::incomplete;
   if (settings_.disable_pqexec) {
-    flush_and_close(client, cursor, {.text = "PQexec disallowed"});
+    server.guard.flush_and_close(cursor, {.text = "PQexec disallowed"});
     return Step::lost;
   }
   const std::string_view message = cursor.seen(), text = text_of(message);
   Step step = Step::passed;
-  if (client.session.unnamed && !server.requests.skipping()) client.session.unnamed.reset();  // a Query ends it
+  if (client.statements.unnamed() && !server.requests.skipping()) client.statements.set_unnamed(nullptr);  // a Query ends it
   if (client.rewrite && forgets_statements(message)) {
-    use<Batch>().pass_before(cursor);
-    if (names_in_doubt(server) && waits_for_names(client)) return Step::incomplete;
-    server.naming.forgets = true;
-    if (const std::string_view other = whole ? use<StatementRelay>().deallocate(client, text) : ""; !other.empty()) {
-      use<InternalRequests>().append_query(other);
+    context_.batch.pass_before(cursor);
+    if (server.names_in_doubt() && server.guard.holds_request()) return Step::incomplete;
+    server.hold_until_answered();
+    if (const std::string_view other = whole ? server.statements.deallocate(text) : ""; !other.empty()) {
+      insert_query(server, other);
       step = Step::taken;
     }
   }
   if (tracked && (!whole || may_leave_traces(text))) [[unlikely]] {
-    use<Batch>().pass_before(cursor);
+    context_.batch.pass_before(cursor);
     return take_traced_query(client, cursor, step);
   }
-  if (server.guard.active()) {
-    if (only_reads(server) && !server.requests.unsynced() && begins_with_select(text)) {
-      server.guard.access = Access::read;
-      server.guard.commit = CommitState::sent;
-    } else if (const Step guarded = use<CommitGuard>().query(client, cursor, text, step == Step::taken); guarded != Step::passed) {
-      return guarded;
-    }
+  if (server.guard.active() && !server.guard.takes_read(text)) {
+    if (const Step guarded = server.guard.query(cursor, text, step == Step::taken); guarded != Step::passed) return guarded;
   }
-  note_use(server, text);
-  note_text(server, text);
+  server.session.sequences.note_text(text);
+  server.session.calls.note_text(text);
   server.requests.push(Request::query);
   if (!server.transaction.may_commit()) server.transaction.statement(ending_of_query(message, !whole));
   return step;
@@ -143,48 +113,47 @@ Step RequestRelay::take_traced_query(Client& client, MessageCursor& cursor, Step
   Server& server = *client.server;
   const bool whole = cursor.whole();
   const std::string_view text = text_of(cursor.seen());
-  Traces traces = traces_of(text, !whole, quoting_of(parameters_, server));
-  if (whole && (use<SessionTracker>().refuses(client, traces) || use<StartupResets>().refuses(client, text, traces))) {
-    use<InternalRequests>().append_query("statement refused by the pooler");  // PostgreSQL's syntax error also aborts the transaction
+  Traces traces = traces_of(text, !whole, server.session.quoting());
+  if (whole && (refuses_statement(client, traces) || server.session.resets.refuses(text, traces))) {
+    insert_query(server, "statement refused by the pooler");  // PostgreSQL's syntax error also aborts the transaction
     server.requests.push(Request::query, Show::refused);
     server.guard.lose_track();
     return Step::taken;
   }
   if (client.rewrite && step == Step::passed && whole && !traces.statements.empty()) {
-    if (const Step names = use<StatementRelay>().query_names_statements(client, traces); names != Step::passed) return names;
+    // Whether a Parse can succeed depends on the state in which the earlier requests leave the transaction.
+    const auto is_protocol_statement = [&](const std::string& name) { return client.statements.find(name) != nullptr; };
+    if (!server.requests.empty() && std::ranges::any_of(traces.statements, is_protocol_statement)) server.hold_until_answered();
+    if (server.names_in_doubt() && server.guard.holds_request()) return Step::incomplete;
+    const Step names = server.statements.query_names_statements(traces);
+    if (names == Step::taken) server.guard.lose_track();
+    if (names != Step::passed) return names;
   }
-  if (!use<StartupResets>().ready_for_query(client, traces)) return Step::incomplete;
+  if (!server.requests.empty() && server.session.resets.needs_empty_pipeline(traces) && waits_for_responses(server)) return Step::incomplete;
   const bool signals = whole && (traces.kinds & trace::signals) != 0;
   const auto translated = signals ? use<BackendSignals>().translate(client, text, {}) : std::nullopt;
   const bool changed = translated && translated->text != text;
   const std::vector<Reset> resets = changed ? std::vector<Reset>() : std::exchange(traces.resets, {});
   if ((signals && !translated) || !suspect_query(client, text, std::move(traces))) return Step::incomplete;
   if (server.guard.active()) {
-    if (const Step guarded = use<CommitGuard>().query(client, cursor, text, step == Step::taken); guarded != Step::passed) return guarded;
+    if (const Step guarded = server.guard.query(cursor, text, step == Step::taken); guarded != Step::passed) return guarded;
   }
-  note_use(server, text);
-  note_text(server, text);
+  server.session.sequences.note_text(text);
+  server.session.calls.note_text(text);
   if (!server.transaction.may_commit()) server.transaction.statement(ending_of_query(cursor.seen(), !whole));
-  if (use<StartupResets>().send_query(client, text, resets)) return Step::taken;
+  if (server.session.resets.send_query(text, resets)) return Step::taken;
   server.requests.push(Request::query);
   if (!changed) return step;
   std::string query;
   wire::append_query(query, translated->text);
-  use<InternalRequests>().send(server, query);
+  insert_messages(server, query);
   return Step::taken;
 }
 
 [[gnu::always_inline]] inline Step RequestRelay::take_execute(Client& client, MessageCursor& cursor) {
   Server& server = *client.server;
-  if (GuardedTransaction& guard = server.guard; guard.active()) {
-    if (only_reads(server) && cursor.body().starts_with('\0') && guard.portals.of({}) == kRead) {
-      guard.access = Access::read;
-      guard.unanswered = true;
-    } else if (const Step guarded = use<CommitGuard>().execute(client, cursor); guarded != Step::passed) {
-      return guarded;
-    }
-  }
-  if (!server.ours.portal_resets.empty()) [[unlikely]] return use<StartupResets>().execute(client, cursor);
+  if (const Step guarded = server.guard.active() ? server.guard.execute(cursor) : Step::passed; guarded != Step::passed) return guarded;
+  if (server.session.resets.has_portals()) [[unlikely]] return server.session.resets.execute(cursor);
   server.requests.push(Request::execute);
   server.transaction.execute(cursor.seen());
   return Step::passed;
@@ -192,16 +161,9 @@ Step RequestRelay::take_traced_query(Client& client, MessageCursor& cursor, Step
 
 [[gnu::always_inline]] inline Step RequestRelay::take_sync(Client& client, MessageCursor& cursor) {
   Server& server = *client.server;
-  if (GuardedTransaction& guard = server.guard; guard.active()) {
-    if (!guard.complex && guard.barrier == Barrier::open && guard.journal.complete()) {
-      guard.commit = CommitState::sent;
-      guard.parsed_unnamed = false;
-    } else if (use<CommitGuard>().sync(client, cursor) == Step::incomplete) {
-      return Step::incomplete;
-    }
-  }
+  if (server.guard.active() && server.guard.sync(cursor) == Step::incomplete) return Step::incomplete;
   server.requests.push(Request::sync);
-  server.naming.fresh_unnamed = false;
+  server.statements.sync();
   return Step::passed;
 }
 
@@ -209,14 +171,14 @@ Step RequestRelay::take_traced_query(Client& client, MessageCursor& cursor, Step
 [[gnu::always_inline]] inline Step RequestRelay::take_request(Client& client, MessageCursor& cursor) {
   Server& server = *client.server;
   Requests& requests = server.requests;
-  if (server.guard.barrier == Barrier::closed && use<CommitGuard>().stops_at_barrier(client, cursor)) [[unlikely]] return Step::incomplete;
+  if (server.guard.progress().barrier == Barrier::closed && server.guard.stops_at_barrier(cursor)) [[unlikely]] return Step::incomplete;
   switch (*cursor.at) {
     case wire::frontend::query: return take_query(client, cursor);
     case wire::frontend::sync: return take_sync(client, cursor);
     case wire::frontend::function_call:
       if (cursor.have() < kFunctionCallHead && !cursor.whole()) return Step::incomplete;
-      if (client.session.tracking != Tracking::off && calls_user_function(cursor.seen())) server.left.traces.kinds |= trace::anything;
-      if (server.guard.active() && use<CommitGuard>().function_call(client, cursor) == Step::incomplete) return Step::incomplete;
+      if (client.tracking != Tracking::off && calls_user_function(cursor.seen())) server.session.add(trace::anything);
+      if (server.guard.active() && server.guard.function_call(cursor) == Step::incomplete) return Step::incomplete;
       requests.push(Request::function_call);
       if (!server.transaction.may_commit()) server.transaction.statement(Ending::none);
       return Step::passed;
@@ -227,74 +189,81 @@ Step RequestRelay::take_traced_query(Client& client, MessageCursor& cursor, Step
     case wire::frontend::parse:
     case wire::frontend::describe:
     case wire::frontend::close:
-      if (client.rewrite || client.session.tracking != Tracking::off) return rewrite_named(client, cursor);
+      if (client.rewrite || client.tracking != Tracking::off) return rewrite_named(client, cursor);
       pass_named(client, cursor);
       return Step::passed;
-    case wire::frontend::terminate: flush_and_close(client, cursor, {}); return Step::lost;
+    case wire::frontend::terminate: server.guard.flush_and_close(cursor, {}); return Step::lost;
     default: return Step::passed;  // Flush, CopyData
   }
 }
 
 size_t RequestRelay::forward(Client& client, std::string_view in) {
+  Server& server = *client.server;
   MessageCursor cursor{in.data(), in.data(), in.data() + in.size(), 0};
   if (client.pass != 0) {
     const size_t more = std::min<size_t>(client.pass, in.size());
     client.pass -= static_cast<uint32_t>(more);
     cursor.at += more;
   }
-  if (client.server->requests.empty() && !begin_requests(client, cursor, cursor.at == in.data())) return 0;
-  if (client.server->ours.restoring) [[unlikely]] {  // that query may have to be repeated
-    client.server->naming.forgets = true;
-    if (waits_for_names(client)) return 0;
-  }
+  if (server.requests.empty() && !begin_requests(client, cursor, cursor.at == in.data())) return 0;
+  if (server.session.settings.restores() && waits_for_responses(server)) [[unlikely]] return 0;  // that query may have to be repeated
   while (cursor.have() >= wire::kHeadSize) {
     const uint32_t length = wire::load_u32(cursor.at + 1);
     if (length < wire::kMinLength || length > settings_.max_packet_size || !wire::is_frontend_type(*cursor.at)) {
-      flush_and_close(client, cursor, {.text = "unknown pkt"});
+      server.guard.flush_and_close(cursor, {.text = "unknown pkt"});
       return in.size();
     }
     cursor.size = size_t{length} + 1;
-    if (client.server->reset.holds_input && use<SessionReset>().holds(client, *cursor.at)) [[unlikely]] break;
+    if (server.session.reset.holds_input() && *cursor.at != wire::frontend::terminate) [[unlikely]] {
+      client.want_input(false);
+      break;
+    }
     const Step step = take_request(client, cursor);
+    if (server.session.tracker.announces()) [[unlikely]] announce(server);
     if (step == Step::lost) return in.size();
     if (step == Step::incomplete) break;
-    if (ResetState& reset = client.server->reset; reset.pipeline.pending() && ends_batch(*cursor.at)) reset.holds_input = true;
+    if (server.session.reset.pending() && ends_batch(*cursor.at)) server.session.reset.batch_ended();
     const size_t taken = cursor.seen().size();
     client.pass = static_cast<uint32_t>(cursor.size - taken);
     cursor.at += taken;
     if (step == Step::taken) cursor.run = cursor.at;
-    if (use<Batch>().full()) {
-      use<Batch>().pass(cursor.run, cursor.at);
+    if (context_.batch.full()) {
+      context_.batch.pass(cursor.run, cursor.at);
       cursor.run = cursor.at;
-      use<RelayOutput>().flush_to_server(*client.server);
+      server.flush();
     }
   }
-  use<Batch>().pass(cursor.run, cursor.at);
-  use<RelayOutput>().flush_to_server(*client.server);
+  context_.batch.pass(cursor.run, cursor.at);
+  server.flush();
   const auto done = static_cast<size_t>(cursor.at - in.data());
-  if (client.server->reset.pipeline.pending()) SessionReset::note_requests(*client.server, {in.data(), done});
-  if (GuardedTransaction& guard = client.server->guard; guard.active()) {
-    guard.journal.add({in.data(), done}, settings_.transaction_recovery_size);
-    if (!guard.deferred.empty()) [[unlikely]] use<QueryBlock>().send_deferred(*client.server);
-  }
-  if (client.server->requests.fake_is_due()) use<RelayOutput>().emit_fakes(client);
+  if (server.session.reset.pending()) server.session.reset.note_requests({in.data(), done});
+  if (server.guard.active()) server.guard.requests_sent({in.data(), done});
+  if (server.requests.fake_is_due()) server.guard.send_generated();
   return done;
+}
+
+void RequestRelay::announce(Server& server) {
+  const std::unique_ptr<Announcements> announced = server.session.tracker.take_announcements();
+  if (announced->snapshot) use<ReplicaReads>().snapshot_exported(server);
+  for (const std::string& database : announced->databases) {
+    use<Connector>().make_way(database);
+    host_.make_way_elsewhere(database);
+  }
 }
 
 // False: an internal Query has to precede it, and waits for the outstanding responses.
 bool RequestRelay::suspect_query(Client& client, std::string_view text, Traces traces) {
   Server& server = *client.server;
-  if (use<SequenceValues>().may_read(client, traces)) {
-    if (server.left.stranger && !server.requests.empty()) {
-      use<InternalRequests>().append_flush();
-      server.naming.forgets = true;
-      if (waits_for_names(client)) return false;
+  if (server.session.sequences.may_read(traces)) {
+    if (server.session.sequences.foreign() && !server.requests.empty()) {
+      insert_flush(server);
+      if (waits_for_responses(server)) return false;
     }
-    if (server.left.stranger) use<SequenceValues>().discard_before_query(server, text, traces);
+    if (server.session.sequences.foreign()) server.session.sequences.discard_before_query(text, traces);
   }
-  const bool calls = (traces.kinds & (trace::function | trace::settings)) == trace::function && client.session.tracking != Tracking::text;
-  const std::optional<References> references = calls ? references_of(text, quoting_of(parameters_, server)) : std::nullopt;
-  use<SessionTracker>().suspect(client, std::move(traces), references ? &*references : nullptr);
+  const bool calls = (traces.kinds & (trace::function | trace::settings)) == trace::function && client.tracking != Tracking::text;
+  const std::optional<References> references = calls ? references_of(text, server.session.quoting()) : std::nullopt;
+  if (server.session.tracker.suspect(std::move(traces), references ? &*references : nullptr)) server.statements.invalidate();
   return true;
 }
 
@@ -308,38 +277,86 @@ void RequestRelay::pass_named(Client& client, MessageCursor& cursor) {
       server.requests.push(Request::bind);
       return;
     case wire::frontend::parse:
-      use<Batch>().pass_before(cursor);
-      use<StatementRelay>().pass_parse(client, message, cursor.size);
+      context_.batch.pass_before(cursor);
+      server.statements.pass_parse(message, cursor.size);
       return;
     case wire::frontend::describe: server.requests.push(Request::describe); return;
     default: server.requests.push({Request::close, Show::forward, {}, {}});
   }
 }
 
-// The same with translated names. The name must be complete, and so must a Parse, whose text is kept.
+[[gnu::always_inline]] inline Step RequestRelay::take_parse(Server& server, const MessageCursor& cursor) {
+  const std::string_view message = cursor.seen();
+  const bool unnamed = message.size() > wire::kHeadSize && message[wire::kHeadSize] == 0;
+  const size_t collected = unnamed || !server.client->rewrite ? kCollectText : kLongestNamedParse;
+  if (!cursor.whole() && (cursor.size <= collected || cursor.have() < kSeenOfQuery)) return Step::incomplete;
+  const Step step = server.statements.rewrite_parse(message, cursor.size, cursor.have() > cursor.size ? cursor.at[cursor.size] : '\0');
+  if (unnamed && server.guard.active() && !server.requests.skipping()) server.guard.parse_unnamed(text_of(message), server.client->statements.unnamed().get());
+  return step;
+}
+
+// `message` may be only the first part of `whole` bytes.
+[[gnu::always_inline]] inline Step RequestRelay::take_bind(Client& client, std::string_view message, size_t whole) {
+  Server& server = *client.server;
+  const auto parsed = wire::parse_bind(message.substr(wire::kHeadSize));
+  if (!parsed && message.size() == whole) {  // PostgreSQL reports what is wrong with it
+    server.requests.push(Request::bind);
+    return Step::passed;
+  }
+  if (!parsed) return message.size() < 2 * kMaxName ? Step::incomplete : Step::lost;
+  const bool unnamed = parsed->statement.empty();
+  const Binding binding = server.statements.binding_of(parsed->statement);
+  server.transaction.bind(parsed->portal.empty(), binding.named != nullptr ? binding.statement->ending : server.transaction.parsed_ending(unnamed));
+  if (server.guard.active()) server.guard.bind(parsed->portal, binding, unnamed);
+  if (binding.traces != nullptr) [[unlikely]] return take_traced_bind(client, message, whole, binding, *parsed);
+  return server.statements.bind(binding, *parsed, whole);
+}
+
+Step RequestRelay::take_traced_bind(Client& client, std::string_view message, size_t whole, const Binding& binding, const wire::BindMessage& parsed) {
+  Server& server = *client.server;
+  const auto [named, statement, traces] = binding;
+  if (message.size() < whole && whole <= kCollect) return Step::incomplete;  // a setting's name may be among its values
+  if (refuses_statement(client, *traces)) return server.statements.refuse_bind(parsed, whole);
+  // A statement can deallocate itself, or name one that was prepared after it.
+  if (named != nullptr && !traces->statements.empty()) {
+    const StatementRef alive = *named;
+    if (server.statements.hand_over_statements(alive->traces)) return take_bind(client, message, whole);
+  }
+  server.session.sequences.discard_before(*traces);
+  // With a process ID of the pooler in its text or its values, a copy of the statement is bound.
+  if ((traces->kinds & trace::signals) != 0 && statement != nullptr && statement->complete && message.size() == whole && !server.requests.skipping()) {
+    const auto translated = use<BackendSignals>().translate(client, statement->text(), parsed.rest);
+    if (!translated) return Step::incomplete;
+    if (translated->text != statement->text() || translated->values != parsed.rest) {
+      server.statements.bind_copy(*statement, parsed, translated->text, translated->values);
+      return Step::taken;
+    }
+  }
+  return server.statements.bind(binding, parsed, whole);
+}
+
+// Bind, Parse, Describe and Close with translated names. The name must be complete, and so must a Parse, whose text is kept.
 Step RequestRelay::rewrite_named(Client& client, MessageCursor& cursor) {
   Server& server = *client.server;
   const std::string_view message = cursor.seen();
   const char type = *cursor.at;
-  use<Batch>().pass_before(cursor);
+  context_.batch.pass_before(cursor);
   // The message is read again when the names are known.
-  if (names_in_doubt(server) && (server.naming.looks || names_statement(type, message)) && waits_for_names(client)) return Step::incomplete;
-  server.naming.stalled = false;
+  if (server.names_in_doubt() && (server.awaits_description() || names_statement(type, message)) && server.guard.holds_request()) return Step::incomplete;
+  server.clear_stall();
   Step step = Step::incomplete;
   if (type == wire::frontend::bind) {
-    step = use<StatementRelay>().rewrite_bind(client, message, cursor.size);
+    step = take_bind(client, message, cursor.size);
   } else if (type == wire::frontend::parse) {
-    const bool unnamed = message.size() > wire::kHeadSize && message[wire::kHeadSize] == 0;
-    const size_t collected = unnamed || !client.rewrite ? kCollectText : kLongestNamedParse;
-    if (cursor.whole() || (cursor.size > collected && cursor.have() >= kSeenOfQuery)) {
-      step = use<StatementRelay>().rewrite_parse(client, message, cursor.size, cursor.have() > cursor.size ? cursor.at[cursor.size] : '\0');
-    }
+    step = take_parse(server, cursor);
   } else if (cursor.whole()) {
-    step = use<StatementRelay>().rewrite_target(client, message);
+    const auto target = wire::parse_describe_or_close(cursor.body());
+    if (type == wire::frontend::describe && server.guard.active()) server.guard.describe(target);
+    step = server.statements.rewrite_target(type == wire::frontend::close, target);
   } else if (cursor.size > size_t{wire::kMaxShortMessage} + 1) {
     step = Step::lost;
   }
-  if (step == Step::lost) flush_and_close(client, cursor, {.text = "broken message"});
+  if (step == Step::lost) server.guard.flush_and_close(cursor, {.text = "broken message"});
   return step;
 }
 

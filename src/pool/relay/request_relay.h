@@ -4,19 +4,16 @@
 // no byte is lost or sent twice.
 #pragma once
 
-#include "pool/component.h"
-#include "pool/relay/message_cursor.h"
+#include "pool/relay/backend_signals.h"
+#include "pool/servers/connector.h"
+#include "pool/servers/replica_reads.h"
+#include "pool/servers/routing.h"
 
 namespace pgdba::pool {
 
-class RequestRelay : Component<BackendSignals, Batch, Closer, CommitGuard, InternalRequests, QueryBlock, RelayOutput,
-                               Routing, SequenceValues, SessionReset, SessionTracker, StartupResets, StatementRelay> {
+class RequestRelay : Component<BackendSignals, Connector, ReplicaReads, Routing> {
  public:
   using Component::Component;
-  // True: the client waits for the outstanding responses, which determine the server's prepared statements.
-  bool waits_for_names(Client& client);
-  // The requests before the current one are still sent, and receive the responses that the pooler generates.
-  void flush_and_close(Client& client, const MessageCursor& cursor, const CloseReason& reason);
   // Returns how much of `in` has been consumed. The rest begins with a message that is incomplete or has to wait.
   size_t forward(Client& client, std::string_view in);
 
@@ -26,8 +23,13 @@ class RequestRelay : Component<BackendSignals, Batch, Closer, CommitGuard, Inter
   Step take_traced_query(Client& client, MessageCursor& cursor, Step step);
   Step take_execute(Client& client, MessageCursor& cursor);
   Step take_sync(Client& client, MessageCursor& cursor);
+  Step take_parse(Server& server, const MessageCursor& cursor);
+  Step take_bind(Client& client, std::string_view message, size_t whole);
+  Step take_traced_bind(Client& client, std::string_view message, size_t whole, const Binding& binding,
+                        const wire::BindMessage& parsed);
   Step take_request(Client& client, MessageCursor& cursor);
   bool suspect_query(Client& client, std::string_view text, Traces traces);
+  void announce(Server& server);
   void pass_named(Client& client, MessageCursor& cursor);
   Step rewrite_named(Client& client, MessageCursor& cursor);
 };

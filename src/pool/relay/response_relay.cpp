@@ -3,24 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/catalog/function_calls.h"
-#include "pool/closer.h"
-#include "pool/login/admission.h"
-#include "pool/login/server_login.h"
-#include "pool/prepared/statement_relay.h"
-#include "pool/recovery/commit_guard.h"
-#include "pool/recovery/query_block.h"
-#include "pool/recovery/recovery.h"
-#include "pool/recovery/recovery_driver.h"
-#include "pool/relay/batch.h"
+#include "pool/connection/internal_requests.h"
 #include "pool/relay/canceled_commits.h"
-#include "pool/relay/dispatcher.h"
-#include "pool/relay/internal_queries.h"
-#include "pool/relay/output.h"
-#include "pool/servers/assignment.h"
-#include "pool/session/session_settings.h"
-#include "pool/session/session_tracker.h"
-#include "pool/session/startup_resets.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
 
@@ -30,18 +14,15 @@ namespace pgdba::pool {
 void ResponseRelay::emit_due(Server& server, MessageCursor& cursor) {
   if (server.pass != 0 && settings_.rules.whole_messages) return;
   while (auto request = server.requests.due_fake()) {
-    use<Batch>().pass_before(cursor);
-    char* own = use<Batch>().own(wire::kHeadSize);
-    own[0] = *request == Request::parse ? wire::backend::parse_complete : wire::backend::close_complete;
-    wire::store_u32(own + 1, wire::kMinLength);
-    if (use<Batch>().full()) use<RelayOutput>().send_batch(*server.client);
+    context_.batch.pass_before(cursor);
+    append_fake(context_.batch, *request);
+    if (context_.batch.full()) server.guard.send_batch();
   }
 }
 
 // The responses before the current one are still sent to the client.
 ResponseRelay::Response ResponseRelay::flush_and_close(Server& server, MessageCursor& cursor, std::string_view why) {
-  use<Batch>().pass_before(cursor);
-  use<RelayOutput>().send_batch(*server.client);
+  server.guard.send_before(cursor);
   server.close(why);
   return Response::lost;
 }
@@ -51,8 +32,7 @@ ResponseRelay::Response ResponseRelay::flush_and_close(Server& server, MessageCu
 ResponseRelay::Response ResponseRelay::abandon_block(Server& server, MessageCursor& cursor) {
   constexpr CloseReason kNotCommitted{
       .sqlstate = "0A000", .text = "a simple query between Execute and Sync is not supported by this server: the transaction was rolled back"};
-  use<Batch>().pass_before(cursor);
-  use<RelayOutput>().send_batch(*server.client);
+  server.guard.send_before(cursor);
   server.client->close(server.requests.size() == 1 ? kNotCommitted : kCommitUnknown);
   return Response::lost;
 }
@@ -64,23 +44,15 @@ ResponseRelay::Response ResponseRelay::abandon_block(Server& server, MessageCurs
   if (cursor.size != 6 || !requests.ready()) return flush_and_close(server, cursor, "server sent an unexpected ReadyForQuery");
   server.transaction.ready(cursor.at[5]);
   server.copying = false;
-  if (GuardedTransaction& guard = server.guard; guard.active()) {
-    if (!guard.complex && requests.empty()) {
-      guard.commit = CommitState::ended;
-      guard.barrier = Barrier::closed;
-      client.session.repeated = false;
-    } else {
-      use<CommitGuard>().ready(server, cursor);
-    }
-  }
-  if ((server.left.defines || server.left.texts.count != 0 || (server.left.traces.kinds & trace::call) != 0) && cursor.at[5] == 'I')
-    use<FunctionCalls>().transaction_ends(server);
-  if (server.left.undone && use<SessionSettings>().restore_startup(server)) [[unlikely]] return Response::hidden;
-  if (!server.ours.reports.empty()) [[unlikely]] {
-    const std::string reports = server.ours.reports.release(server.reported);
-    use<Batch>().pass_before(cursor);
-    use<Batch>().pass(reports);
-    use<RelayOutput>().send_batch(client);
+  if (server.guard.active()) server.guard.ready(cursor);
+  ServerSession& session = server.session;
+  if (session.calls.follows_transaction() && cursor.at[5] == 'I') session.calls.transaction_ends();
+  if (session.needs_restore() && session.settings.restore_startup()) [[unlikely]] return Response::hidden;
+  if (!session.settings.reports().empty()) [[unlikely]] {
+    const std::string reports = session.settings.release_reports();
+    context_.batch.pass_before(cursor);
+    context_.batch.pass(reports);
+    server.guard.send_batch();
   }
   // The server is released between transactions, except in session mode and for replication.
   const bool assigned_by_transaction = !client.session_mode && !client.replication;
@@ -91,15 +63,15 @@ ResponseRelay::Response ResponseRelay::abandon_block(Server& server, MessageCurs
     ++stats.transactions;
     stats.transaction_us += static_cast<uint64_t>(now() - client.transaction_at);
   } else if (client.pool->mode == PoolMode::statement && assigned_by_transaction) {
-    use<Batch>().pass_before(cursor);
-    use<RelayOutput>().send_batch(client);
+    server.guard.send_before(cursor);
     client.close({.text = "transaction blocks not allowed in statement pooling mode"});
     return Response::lost;
   }
   if (requests.empty()) {
     server.transaction.requests_answered();
-    server.naming.forgets = server.naming.hidden_rows = server.naming.looks = false;
-    server.naming.deallocated.clear();
+    server.end_hold();
+    server.hidden_rows = false;
+    server.statements.requests_answered();
     server.cancel_again = false;
   }
   if (server.transaction.status() != 'I') {
@@ -107,9 +79,9 @@ ResponseRelay::Response ResponseRelay::abandon_block(Server& server, MessageCurs
     return Response::shown;
   }
   if (!assigned_by_transaction || (!requests.empty() && settings_.rules.owes_nothing)) return Response::shown;
-  if (server.guard.waiting && !client.held.empty()) [[unlikely]] return Response::shown;  // its pipeline continues on this server
-  if (client.session.pins != 0 && use<SessionTracker>().unknown_of(server) == 0) [[unlikely]] {
-    if (requests.empty()) server.left.traces = {};  // they describe only the running transaction
+  if (server.guard.progress().waiting && !client.held.empty()) [[unlikely]] return Response::shown;  // its pipeline continues on this server
+  if (client.session.pins() != 0 && server.session.tracker.unknown() == 0) [[unlikely]] {
+    if (requests.empty()) server.session.take_traces();  // they describe only the running transaction
     return Response::shown;                         // it keeps its server
   }
   // It expects the rest of a message, or may send more, so no other client can use it.
@@ -121,85 +93,86 @@ ResponseRelay::Response ResponseRelay::take_error(Server& server, MessageCursor&
   if (!cursor.whole() && cursor.size < kMaxSeen) return Response::incomplete;
   server.copying = false;
   const std::string_view body = cursor.body();
-  if (StartupResets::restores_after_discard(server)) {
+  if (server.session.resets.restores_after_discard()) {
     if (const auto error = wire::parse_error_response(body); error && error->severity == "ERROR") {
-      use<Batch>().pass_before(cursor);
-      use<RelayOutput>().send_batch(*server.client);
-      use<SessionSettings>().close_unrestored(*server.client, std::string(error->message));
+      server.guard.send_before(cursor);
+      server.session.settings.close_unrestored(std::string(error->message));
       return Response::lost;
     }
   }
   const Requests::Failed failed = server.requests.error();
-  use<StatementRelay>().undo(server, failed);
+  server.statements.undo(failed);
   if (cursor.whole()) on_error(server, body, failed.duplicate || failed.outdated || failed.refused);
-  server.naming.looks = false;
-  server.naming.parsed = nullptr;
-  if (std::exchange(server.ours.discards, false)) server.left.stranger = true;
-  if ((server.left.traces.kinds & trace::setting) != 0) server.left.traces.kinds |= trace::listed;
-  std::string replacement = cursor.whole() ? StatementRelay::client_error(server, failed, body) : std::string();
-  if (replacement.empty() && cursor.whole() && server.ours.insertions) replacement = server.ours.insertions->with_client_position(cursor.seen());
+  server.described();
+  server.statements.request_failed();
+  server.session.sequences.request_failed();
+  if (server.session.has(trace::setting)) server.session.add(trace::listed);
+  std::string replacement = cursor.whole() ? server.statements.client_error(failed, body) : std::string();
+  if (replacement.empty() && cursor.whole() && server.session.resets.insertions() != nullptr) replacement = server.session.resets.insertions()->with_client_position(cursor.seen());
   if (server.guard.active()) {
-    if (std::string other = use<CommitGuard>().failed(server, cursor); !other.empty()) replacement = std::move(other);
+    if (std::string other = server.guard.failed(cursor); !other.empty()) replacement = std::move(other);
   }
   return replacement.empty() ? Response::shown : replace(server, cursor, replacement);
 }
 
 ResponseRelay::Response ResponseRelay::replace(Server& server, MessageCursor& cursor, std::string_view replacement) {
-  use<Batch>().pass_before(cursor);
-  use<Batch>().pass(replacement);
-  use<RelayOutput>().send_batch(*server.client);  // while `replacement` exists
+  context_.batch.pass_before(cursor);
+  context_.batch.pass(replacement);
+  server.guard.send_batch();  // while `replacement` exists
   return Response::hidden;
 }
 
+// For an error or a notice. True: the server is being closed, and its client is being recovered.
 bool ResponseRelay::ends_server(Server& server, MessageCursor& cursor) {
   if (!server.guard.active() || !cursor.whole() || !use<RecoveryDriver>().announced_loss(server, cursor.body())) return false;
-  // A dying backend flushes its partial results together with this message. They would prevent a retry.
-  GuardedTransaction& guard = server.guard;
-  if (guard.mode == RecoveryMode::retry && !server.client->recovery && guard.journal.can_withhold()) guard.withholds = true;
-  use<Batch>().pass_before(cursor);
-  use<RelayOutput>().send_batch(*server.client);
+  server.guard.withhold_last_output();
+  server.guard.send_before(cursor);
   if (use<RecoveryDriver>().ends_server(server, {*cursor.at, cursor.body()})) return true;
-  use<CommitGuard>().release_output(server);
+  server.guard.release_output();
   return false;
+}
+
+// Response::shown: it is relayed as usual.
+ResponseRelay::Response ResponseRelay::take_block_response(Server& server, MessageCursor& cursor) {
+  const bool is_report = *cursor.at == wire::backend::error_response || *cursor.at == wire::backend::notice_response;
+  if (is_report && ends_server(server, cursor)) return Response::lost;
+  bool completes_command = false;
+  const Step step = server.guard.block_response(cursor, completes_command);
+  if (completes_command) use<SessionReports>().command_completed(server, cursor.body());
+  return step == Step::passed ? Response::shown : step == Step::taken ? Response::hidden : step == Step::lost ? Response::lost : Response::incomplete;
 }
 
 [[gnu::always_inline]] inline ResponseRelay::Response ResponseRelay::take_response(Server& server, MessageCursor& cursor) {
   Requests& requests = server.requests;
   const char type = *cursor.at;
-  if (server.ours.insertions && !requests.hides_next()) [[unlikely]] {
-    const bool of_rows = type == wire::backend::row_description || type == wire::backend::data_row;
-    if (of_rows && server.ours.insertions->running()) return Response::hidden;
-    if (type == wire::backend::command_complete && cursor.whole() && server.ours.insertions->complete(cursor.body())) return Response::hidden;
-    if (type == wire::backend::ready_for_query) server.ours.insertions.reset();
-  }
-  if (server.guard.block_step != BlockStep::none) [[unlikely]] {
-    const Step step = use<QueryBlock>().response(server, cursor);
-    if (step != Step::passed) return step == Step::taken ? Response::hidden : step == Step::lost ? Response::lost : Response::incomplete;
+  if (server.session.resets.insertions() != nullptr && !requests.hides_next() && server.session.resets.hides(cursor)) [[unlikely]] return Response::hidden;
+  if (server.guard.runs_block()) [[unlikely]] {
+    if (const Response response = take_block_response(server, cursor); response != Response::shown) return response;
   }
   switch (type) {
     case wire::backend::parse_complete:
-      if (requests.next_parse() != nullptr) StatementRelay::note_parsed(server);
+      if (requests.next_parse() != nullptr) server.statements.note_parsed();
       break;
     case wire::backend::notice_response:
       if (ends_server(server, cursor)) return Response::lost;
       if (!cursor.whole() && cursor.size < kMaxSeen) return Response::incomplete;
-      if (raised_in(cursor.body(), kStandbyWait) && CanceledCommits::wait_was_canceled(server)) return Response::incomplete;
-      server.guard.has_notice = true;
-      if (server.ours.insertions && !requests.hides_next() && cursor.whole())
-        return replace(server, cursor, server.ours.insertions->with_client_position(cursor.seen()));
+      if (raised_in(cursor.body(), kStandbyWait) && wait_was_canceled(server)) return Response::incomplete;
+      server.guard.notice();
+      if (server.session.resets.insertions() != nullptr && !requests.hides_next() && cursor.whole())
+        return replace(server, cursor, server.session.resets.insertions()->with_client_position(cursor.seen()));
       [[fallthrough]];
     case wire::backend::parameter_description:
     case wire::backend::data_row:
       if (!requests.hides_next()) return Response::shown;
       if (!cursor.whole()) return Response::incomplete;
-      if (type == wire::backend::parameter_description) server.naming.parsed_types = cursor.body();
-      if (type == wire::backend::data_row && !CommitGuard::read_id(server, cursor.body())) use<StatementRelay>().on_parser_settings(server, cursor.body());
-      return use<CommitGuard>().stops_write(server, cursor) ? Response::lost : Response::hidden;
+      if (type == wire::backend::parameter_description) server.statements.on_parameter_types(cursor.body());
+      if (type == wire::backend::data_row && !server.guard.read_id(cursor.body())) server.statements.on_parser_settings(cursor.body());
+      return server.guard.stops_write(cursor) ? Response::lost : Response::hidden;
     case wire::backend::no_data:
     case wire::backend::row_description:
       if (!requests.hides_next()) break;
       if (!cursor.whole()) return Response::incomplete;
-      use<StatementRelay>().on_described(server, cursor.seen());  // the pooler's own Describe
+      server.statements.on_described(cursor.seen());  // the pooler's own Describe
       break;
     case wire::backend::bind_complete:
     case wire::backend::close_complete:
@@ -208,8 +181,8 @@ bool ResponseRelay::ends_server(Server& server, MessageCursor& cursor) {
     case wire::backend::portal_suspended: break;
     case wire::backend::command_complete:
       if (!cursor.whole() && cursor.size < kMaxSeen) return Response::incomplete;
-      on_complete_tag(server, cursor.body());
-      if (server.guard.ending != Control::none) CommitGuard::completed(server, cursor.body());
+      use<SessionReports>().command_completed(server, cursor.body());
+      if (server.guard.progress().ending != Control::none) server.guard.completed(cursor.body());
       server.copying = false;
       break;
     case wire::backend::ready_for_query: return cursor.whole() ? take_ready(server, cursor) : Response::incomplete;
@@ -217,22 +190,21 @@ bool ResponseRelay::ends_server(Server& server, MessageCursor& cursor) {
     case wire::backend::parameter_status:
       if (cursor.size > kMaxSeen) return flush_and_close(server, cursor, "server sent a parameter that is too long");
       if (!cursor.whole()) return Response::incomplete;
-      if (server.left.undone || server.guard.block_step != BlockStep::none) server.ours.reports.hold(cursor.body(), server.reported);
-      on_parameter(server, cursor.body());
-      return server.left.undone || server.guard.block_step != BlockStep::none ? Response::hidden : Response::shown;
+      if (server.session.needs_restore() || server.guard.runs_block()) server.session.settings.hold_report(cursor.body());
+      use<SessionReports>().parameter_status(server, cursor.body());
+      return server.session.needs_restore() || server.guard.runs_block() ? Response::hidden : Response::shown;
     case wire::backend::notification_response:
       if (!cursor.whole()) return cursor.size < kMaxSeen ? Response::incomplete : Response::shown;
       // Notifications are not part of a transaction's results, and arrive only between transactions.
-      if (!is_own_notification(server, cursor.seen()) && !server.guard.active()) return Response::shown;
-      use<Batch>().pass_before(cursor);
-      use<RelayOutput>().send_batch(*server.client);
-      use<CommitGuard>().release_output(server);
-      use<RelayOutput>().send_notification(server, cursor.seen());
+      if (!SessionReports::is_own_notification(server, cursor.seen()) && !server.guard.active()) return Response::shown;
+      server.guard.send_before(cursor);
+      server.guard.release_output();
+      SessionReports::send_notification(server, cursor.seen());
       return Response::hidden;
     case wire::backend::copy_in_response:
     case wire::backend::copy_both_response:
       requests.copy_in();
-      use<CommitGuard>().copy_begins(server);
+      server.guard.copy_begins();
       [[fallthrough]];
     case wire::backend::copy_out_response: server.copying = true; return Response::shown;
     default: return Response::shown;  // COPY's data and end
@@ -257,7 +229,7 @@ size_t ResponseRelay::forward(Server& server, std::string_view in) {
       return in.size();
     }
     cursor.size = size_t{length} + 1;
-    if (*cursor.at == wire::backend::data_row && cursor.whole() && !server.naming.hidden_rows) {  // the most frequent message
+    if (*cursor.at == wire::backend::data_row && cursor.whole() && !server.hidden_rows) {  // the most frequent message
       cursor.at += cursor.size;
       continue;
     }
@@ -268,10 +240,10 @@ size_t ResponseRelay::forward(Server& server, std::string_view in) {
     if (response == Response::hidden && !cursor.whole()) response = Response::incomplete;
     if (response == Response::incomplete) break;
     if (response == Response::hidden) {
-      use<Batch>().pass_before(cursor);
+      context_.batch.pass_before(cursor);
       cursor.run = cursor.at += cursor.size;
-      if (use<Batch>().full()) use<RelayOutput>().send_batch(client);
-      if (server.ours.restoring) break;  // the rest is read with the response to that query
+      if (context_.batch.full()) server.guard.send_batch();
+      if (server.session.settings.restores()) break;  // the rest is read with the response to that query
     } else {
       const size_t taken = cursor.seen().size();
       server.pass = static_cast<uint32_t>(cursor.size - taken);
@@ -279,31 +251,28 @@ size_t ResponseRelay::forward(Server& server, std::string_view in) {
     }
     if (server.requests.fake_is_due()) emit_due(server, cursor);
   }
-  use<Batch>().pass(cursor.run, cursor.at);
-  use<RelayOutput>().send_batch(client);
+  context_.batch.pass(cursor.run, cursor.at);
+  server.guard.send_batch();
   const auto done = static_cast<size_t>(cursor.at - in.data());
   if (response == Response::last) return done + end_transaction(server, {cursor.at, cursor.have()});
-  if (response != Response::incomplete && server.naming.stalled && !names_in_doubt(server)) {
-    server.naming.stalled = false;
-    client.resume();
-  }
+  if (response != Response::incomplete && server.ends_stall()) client.resume();
   return done;
 }
 
 // The client has its last response. Returns how much of the input after it has been consumed.
 size_t ResponseRelay::end_transaction(Server& server, std::string_view rest) {
   Client& client = *server.client;
-  if ((client.session.pins | use<SessionTracker>().unknown_of(server)) != 0) [[unlikely]] {
+  if ((client.session.pins() | server.session.tracker.unknown()) != 0) [[unlikely]] {
     if (client.pass != 0 || !server.requests.certain()) {  // the server cannot be queried
       client.close({.sqlstate = "08006", .text = "the state of this session could not be determined"});
       return rest.size();
     }
-    use<SessionTracker>().session_stays(server);
+    server.session.tracker.check_if_needed(server.guard.active());
     return rest.empty() ? 0 : use<InternalQueries>().responses(server, rest);
   }
-  const bool woken = server.naming.stalled && !names_in_doubt(server);
+  const bool woken = server.ends_stall();
   // Further messages are for no client.
-  use<Assignment>().unlink(server);
+  use<Assignment>().take_from_client(server);
   const size_t done = rest.empty() ? 0 : use<InternalQueries>().idle_responses(server, rest);
   if (done < rest.size()) server.close_when_free = true;  // part of an unsolicited message
   use<Assignment>().release(server);
@@ -323,76 +292,13 @@ void ResponseRelay::on_error(Server& server, std::string_view body, bool expecte
   if (fields->sqlstate == "25P03") server.pool->idle_timeout.clear();  // a reload has changed it
   // A primary that refuses writes has been demoted, and is not assigned again.
   if (fields->sqlstate == "25006" && expects_primary(*server.pool)) {
-    server.close_when_free = true;
-    server.close_reason = "server refuses to write";
+    server.close_later("server refuses to write");
     host_.suspect_leader();
   }
   // An SQL command has created or removed one of the pooler's statement names.
   if ((fields->sqlstate == "26000" || fields->sqlstate == "42P05") && !expected &&
       fields->message.find("PGDBA_") != std::string_view::npos) {
-    server.close_when_free = true;
-    server.close_reason = "prepared statements have been changed";
-  }
-}
-
-void ResponseRelay::on_complete_tag(Server& server, std::string_view body) {
-  server.transaction.command_completed();
-  if (body.starts_with('C') || body.starts_with('A') || body.starts_with("DO")) return use<FunctionCalls>().command_completed(server, body);
-  if (!body.starts_with('D') && !body.starts_with('R')) return;
-  const bool reads_texts = server.client != nullptr && server.client->session.tracking != Tracking::off;
-  if (!reads_texts && (body.starts_with("RESET") || body.starts_with("DISCARD ALL"))) server.left.undone = true;
-  if (body.starts_with("DEALLOCATE") || body.starts_with("DISCARD ALL")) server.reset.pipeline.forget_statements();
-  if (body.starts_with("DISCARD SEQUENCES")) server.ours.discards = false;
-  // "DEALLOCATE ALL" and "DISCARD ALL", NUL included.
-  static constexpr std::string_view deallocate("DEALLOCATE ALL", 15), discard("DISCARD ALL", 12);
-  static constexpr std::string_view one("DEALLOCATE", 11);
-  if (body == one && !server.naming.deallocated.empty() && server.client != nullptr) {
-    CommitGuard::name_changes(*server.client, server.naming.deallocated);
-    server.client->session.statements->remove(std::exchange(server.naming.deallocated, {}));
-    return;
-  }
-  if (body != deallocate && body != discard) return;
-  if (body == discard && server.client == nullptr) server.parameters = parameters_.with_own(server.parameters, {});
-  server.statements.clear();
-  server.left.prepared_checks.clear();
-  server.left.login_statement.forget();
-  ClientStatements* names = server.client != nullptr ? server.client->session.statements.get() : nullptr;
-  if (names != nullptr) {
-    names->for_each_name([&](std::string_view name) { CommitGuard::name_changes(*server.client, name); });
-    names->clear();
-  }
-  // Outstanding requests take effect after this command.
-  for (const Undo& entry : server.requests.pending()) {
-    if (!entry.statement || entry.unnamed || entry.handover || entry.show == Show::duplicate) continue;
-    const bool parse = entry.request == Request::parse;
-    if (parse && entry.show != Show::fake) server.statements.add(entry.statement->id);
-    if (!parse && entry.show == Show::hide) server.statements.remove(entry.statement->id);
-    if (names == nullptr || entry.client_name.empty()) continue;
-    if (parse) names->set(entry.client_name, entry.statement);
-    else names->remove(entry.client_name);
-  }
-}
-
-void ResponseRelay::on_parameter(Server& server, std::string_view body) {
-  auto parsed = wire::parse_parameter_status(body);
-  if (!parsed) return;
-  if (server.internal_query == InternalQuery::verify) {  // its promotion has changed the values of the login
-    for (auto& [name, value] : server.login->welcome) {
-      if (name == parsed->name) value = parsed->value;
-    }
-  }
-  for (auto& [name, value] : server.reported) {
-    if (name == parsed->name) value = parsed->value;
-  }
-  auto index = parameters_.index_of(parsed->name);
-  if (!index) return use<Admission>().on_untracked(server, parsed->name, parsed->value);
-  server.parameters = parameters_.with(server.parameters, *index, parsed->value);
-  if (server.client != nullptr && server.internal_query == InternalQuery::none && (server.ours.hidden == 0 || server.ours.restoring)) {
-    if (server.guard.active() && !server.guard.parameters_before) {
-      server.guard.parameters_before = server.client->session.parameters;
-      server.guard.complex = true;
-    }
-    server.client->session.parameters = parameters_.with(server.client->session.parameters, *index, parsed->value);
+    server.close_later("prepared statements have been changed");
   }
 }
 

@@ -4,22 +4,18 @@
 // server is released only outside of a transaction and with no response outstanding.
 #pragma once
 
-#include "pool/component.h"
-#include "pool/relay/message_cursor.h"
+#include "pool/relay/internal_queries.h"
+#include "pool/relay/session_reports.h"
+#include "pool/servers/assignment.h"
+#include "pool/servers/recovery_driver.h"
 
 namespace pgdba::pool {
 
-class ResponseRelay
-    : Component<Admission, Assignment, Batch, Closer, CommitGuard, Dispatcher, FunctionCalls, InternalQueries,
-                QueryBlock, RecoveryDriver, RelayOutput, SessionSettings, SessionTracker, StatementRelay> {
+class ResponseRelay : Component<Assignment, InternalQueries, RecoveryDriver, SessionReports> {
  public:
   using Component::Component;
-  // For an error or a notice. True: the server has been closed, and its client is being recovered.
-  bool ends_server(Server& server, MessageCursor& cursor);
   // Returns how much of `in` has been consumed.
   size_t forward(Server& server, std::string_view in);
-  void on_complete_tag(Server& server, std::string_view body);
-  void on_parameter(Server& server, std::string_view body);
 
  private:
   enum class Response : uint8_t { shown, hidden, last, incomplete, lost };  // `last`: shown, and none is outstanding
@@ -30,6 +26,8 @@ class ResponseRelay
   Response take_ready(Server& server, MessageCursor& cursor);
   Response take_error(Server& server, MessageCursor& cursor);
   Response replace(Server& server, MessageCursor& cursor, std::string_view replacement);
+  bool ends_server(Server& server, MessageCursor& cursor);
+  Response take_block_response(Server& server, MessageCursor& cursor);
   Response take_response(Server& server, MessageCursor& cursor);
   size_t end_transaction(Server& server, std::string_view rest);
   void on_error(Server& server, std::string_view body, bool expected);

@@ -3,24 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/catalog/catalog_reader.h"
-#include "pool/closer.h"
-#include "pool/login/admission.h"
-#include "pool/login/connect_failures.h"
-#include "pool/login/login_checks.h"
-#include "pool/recovery/commit_confirmer.h"
-#include "pool/recovery/recovery_driver.h"
-#include "pool/relay/internal_queries.h"
-#include "pool/relay/request_relay.h"
+#include "pool/pools/login_failures.h"
 #include "pool/servers/connection_slots.h"
-#include "pool/servers/connector.h"
-#include "pool/servers/queue_order.h"
-#include "pool/servers/preconnect.h"
-#include "pool/servers/replica_reads.h"
-#include "pool/servers/server_picker.h"
-#include "pool/servers/worker_sharing.h"
-#include "pool/session/session_reset.h"
-#include "pool/session/session_settings.h"
 
 namespace pgdba::pool {
 
@@ -28,31 +12,56 @@ void Assignment::request_server(Client& client, std::string_view input) {
   Pool& pool = *client.pool;
   client.request_at = now();
   client.notified = false;
-  bool first = ((!pool.waiting.empty() && !pool.idle.empty()) || pool.has_used_temp_tables) && use<ServerPicker>().prepare(client, input);
+  bool first = false;
+  if ((!pool.waiting.empty() && !pool.idle.empty()) || pool.session.has_used_temp_tables) {
+    const ServerPicker::Turn turn = use<ServerPicker>().prepare(client, input);
+    if (turn == ServerPicker::Turn::after_queue) serve_queue(pool);
+    first = turn == ServerPicker::Turn::after_queue ? ServerPicker::last_server(client) != nullptr : turn == ServerPicker::Turn::first;
+  }
   if (is_for_readers(pool)) {
     use<ReplicaReads>().route(client);
     first = true;  // no waiting client wants an idle server
   }
   if ((pool.waiting.empty() || first) && assign(pool, client)) return;
-  if (pool.failure) use<ConnectFailures>().forget_outdated_failure(pool);
-  if (pool.failure && use<ConnectFailures>().fails_fast(pool)) return use<ConnectFailures>().fail_fast(client);
+  if (pool.failure) forget_outdated_failure(pool, directory_);
+  if (pool.failure && fails_fast(pool)) return fail_fast(client);
   client.state = ClientState::waiting;
-  want_input(client, false);
+  client.want_input(false);
   if (goes_first(client)) [[unlikely]] {
     pool.waiting.insert(std::ranges::find_if_not(pool.waiting, goes_first), client);
     ConnectionSlots::reconsider(pool);
     return pool.wake();
   }
   pool.waiting.push_back(client);
-  use<WorkerSharing>().publish(pool);
-  use<Connector>().open_servers(pool);
+  publish(pool);
+  open_servers(pool);
 }
 
 void Assignment::serve(Pool& pool) {
   serve_queue(pool);
-  use<Connector>().open_servers(pool);
+  open_servers(pool);
   use<LoginChecks>().serve_logins(pool);
   use<Preconnector>().replace_idle_servers(pool);
+}
+
+void Assignment::open_servers(Pool& pool, bool may_ask) {
+  use<Connector>().open_servers(pool, may_ask);
+  if (pool.idle.empty() || pool.waiting.empty() || !may_assign(pool) || pool.connecting != 0 || pool.asked || !pool.busy.empty()) return;
+  // Clients wait although servers are idle, and no new one is on its way.
+  pool.times.full_until = std::max(pool.times.full_until, now() + 1);
+  serve_queue(pool);
+  if (Server* unsuitable = use<ServerPicker>().replaceable(pool)) unsuitable->close("a waiting client needs another server");
+}
+
+void Assignment::adopt(Transfer transfer, Pool& pool) {
+  make_idle(use<WorkerSharing>().adopt(std::move(transfer), pool));
+  if (!pool.waiting.empty()) pool.wake();
+}
+
+void Assignment::refused(Pool& pool) {
+  pool.asked = false;
+  open_servers(pool, false);
+  use<LoginChecks>().serve_logins(pool);
 }
 
 // False: there is no idle server, or the client waits while one is checked.
@@ -66,13 +75,13 @@ bool Assignment::assign(Pool& pool, Client& client) {
       server.close(server.close_reason);
       continue;
     }
-    if (const uint32_t losses = losses_of(pool); server.check.losses != losses && settings_.server_check_query) [[unlikely]] {
-      server.check.losses = losses;
-      use<InternalQueries>().start(server, InternalQuery::check, *settings_.server_check_query);
+    if (const uint32_t losses = losses_of(pool); server.losses != losses && settings_.server_check_query) [[unlikely]] {
+      server.losses = losses;
+      server.start_query(InternalQuery::check, *settings_.server_check_query);
       continue;
     }
     if (settings_.server_check_query && now() - server.since > settings_.server_check_delay.count()) {
-      use<InternalQueries>().start(server, InternalQuery::check, *settings_.server_check_query);
+      server.start_query(InternalQuery::check, *settings_.server_check_query);
       // It serves the queue when it has answered. Without round robin, the others have been idle even longer.
       if (!settings_.server_round_robin) return false;
       continue;
@@ -90,97 +99,101 @@ bool Assignment::assign(Pool& pool, Client& client) {
 void Assignment::link(Server& server, Client& client) {
   Pool& pool = *server.pool;
   client.state = ClientState::active;
-  client.server = &server;
-  server.client = &client;
-  server.check.used = true;
-  server.guard.mode = RecoveryMode::off;
-  use<CatalogReader>().assigned(server);
-  if (server.left.reserved_until != 0 || server.left.firmly_reserved) use<ServerPicker>().assigned(server, client);
-  const bool moved = server.left.last_client != client.id || client.last_server != server.id;
-  server.reset.due = (server.reset.due || (moved && server.left.last_client != 0)) && resets_servers(client);
-  server.left.stranger = server.left.stranger || moved;
-  server.left.last_client = client.id;
+  server.attach(client);
+  ServerSession& session = server.session;
+  session.calls.assigned();
+  const uint64_t last_client = server.reservation.last_client();
+  // No call has followed that statement in time, so it must not hold up clients again.
+  if (const uint32_t draw = server.reservation.assigned(client.id, now())) std::erase(pool.session.followed_draws, draw);
+  const bool moved = last_client != client.id || client.last_server != server.id;
+  session.reset.assigned(moved && last_client != 0);
+  if (moved) session.sequences.client_changed();
   client.last_server = server.id;
-  server.naming.own_unnamed = server.left.undone = false;
-  move_to(server, ServerState::active, pool.assigned);
+  server.own_unnamed = false;
+  session.set_needs_restore(false);
+  server.move_to(ServerState::active);
   ++pool.stats.assignments;
   pool.stats.wait_us += static_cast<uint64_t>(now() - client.request_at);
-  if (client.session.greeting.version != pool.welcome.version) [[unlikely]] use<Admission>().report_changes(client);
-  if (client.session.role.contradicts(server.role)) [[unlikely]]
+  if (client.greeting.version != pool.welcome.version) [[unlikely]] use<Admission>().report_changes(client);
+  if (client.role.contradicts(server.role)) [[unlikely]]
     return client.close({.sqlstate = "28000", .text = "the role of this session has been dropped: connect again"});
-  if (client.recovery && use<RecoveryDriver>().inquires(server)) [[unlikely]] return;
-  if (!server.catalog) [[unlikely]] use<CatalogReader>().catalog_of(server);
-  if (!client.session.has_baseline && use<CatalogReader>().reads_baseline(server)) return;
+  if (client.recovery && client.recovery->progress.phase == Recovery::Phase::inquiry) [[unlikely]]
+    return server.start_query(InternalQuery::inquiry, client.recovery->inquiry(server.starts));
+  server.catalog.current();
+  if (server.guard.needs_baseline() && server.catalog.reads_baseline()) return;
   if (client.reader && use<ReplicaReads>().checks_position(server)) return;
-  if (use<SessionReset>().assigned(server)) return;
-  if (client.session.greeting.unchecked && server.start) [[unlikely]] return use<LoginChecks>().check_before_first_statement(server);
-  if (server.parameters != client.session.parameters && settings_.rules.own_parameters && use<SessionSettings>().fit_settings(server, client)) return;
-  client.session.greeting.unproved = false;
-  pace(client, server);
-  pace(server, client);
+  if (session.reset.needs_query()) [[unlikely]] {
+    if (session.reset.changes_constants()) server.statements.invalidate();
+    return session.reset.send_query();
+  }
+  if (client.greeting.unchecked && server.start) [[unlikely]] return use<LoginChecks>().check_before_first_statement(server);
+  if (server.parameters != client.parameters && settings_.rules.own_parameters && session.settings.apply(session.reset.due())) return;
+  client.greeting.unproved = false;
+  client.pace(server);
+  server.pace(client);
 }
 
 void Assignment::requeue(Client& client) {
   Server& server = *client.server;
   Pool& pool = *server.pool;
-  unlink(server);
+  take_from_client(server);
   client.state = ClientState::waiting;
-  want_input(client, false);
-  if (!client.dead) pool.waiting.push_front(client);
-  use<WorkerSharing>().publish(pool);
+  client.want_input(false);
+  if (!client.closing()) pool.waiting.push_front(client);
+  publish(pool);
   release(server);
   pool.wake();
 }
 
-void Assignment::unlink(Server& server) {
+void Assignment::take_from_client(Server& server) {
   Client* client = server.client;
   if (client == nullptr) return;
   use<ServerPicker>().released(server, *client);
-  use<SessionReset>().released(server, *client);
-  if (server.left.exports_snapshot) [[unlikely]] use<ReplicaReads>().snapshot_ended(server);
+  server.session.reset.released();
+  if (server.exports_snapshot) [[unlikely]] use<ReplicaReads>().snapshot_ended(server);
   server.parting.cut_off = client->pass != 0;
-  client->server = nullptr;
   client->state = ClientState::idle;
-  if (client->session_mode) server.left.reset_due = true;
-  server.client = nullptr;
+  if (client->session_mode) server.ended_session = true;
+  server.detach();
   server.cancel_again = false;
-  server.naming.forgets = server.naming.stalled = server.naming.looks = false;
-  if (server.naming.changed) [[unlikely]] server.naming.changed = nullptr;
-  server.ours.preface.clear();
-  server.guard.journal.reset();
-  if (server.left.traces.kinds != 0) [[unlikely]] server.left.traces = {};
-  if (!server.ours.portal_resets.empty()) [[unlikely]] server.ours.portal_resets.clear();
-  want_input(*client, true);
-  want_input(server, true);
+  server.end_hold();
+  server.clear_stall();
+  server.statements.released();
+  server.guard.released();
+  server.session.settings.forget_preface();
+  if (server.session.has()) [[unlikely]] server.session.take_traces();
+  if (server.session.resets.has_portals()) [[unlikely]] server.session.resets.forget_portals();
+  client->want_input(true);
+  server.want_input(true);
 }
 
 void Assignment::release(Server& server) {
-  unlink(server);
+  take_from_client(server);
   if (server.being_canceled) {  // the cancel request could hit the next client, or the reset query
-    move_to(server, ServerState::busy, server.pool->busy);
+    server.move_to(ServerState::busy);
     return;
   }
   recycle(server);
 }
 
 void Assignment::recycle(Server& server) {
-  if (server.dead) return;
-  server.left.draw = 0;
-  server.check.has_served = true;
-  if (server.left.exports_snapshot) [[unlikely]] use<ReplicaReads>().snapshot_ended(server);
+  if (server.closing()) return;
+  server.session.sequences.forget_draw();
+  server.has_served = true;
+  if (server.exports_snapshot) [[unlikely]] use<ReplicaReads>().snapshot_ended(server);
   if (server.outdated) return server.close(server.close_reason.empty() ? "the defaults of its role or database have changed" : server.close_reason);
   if (server.close_when_free || server.pool->database->server_lifetime.value_or(settings_.server_lifetime).count() == 0) {
     server.close(server.close_reason.empty() ? "server lifetime over" : server.close_reason);
     return;
   }
-  if (server.left.unclean) {
-    use<InternalQueries>().start(server, InternalQuery::reset, "DISCARD ALL");
+  if (server.session.tracker.needs_discard()) {
+    server.start_query(InternalQuery::reset, "DISCARD ALL");
     return;
   }
-  const bool reset = std::exchange(server.left.reset_due, false) || settings_.server_reset_query_always;
+  const bool reset = std::exchange(server.ended_session, false) || settings_.server_reset_query_always;
   if (reset) server.parameters = parameters_.in_doubt(server.parameters);  // changes by a session or the reset query are not tracked
   if (reset && !settings_.server_reset_query.empty()) {
-    use<InternalQueries>().start(server, InternalQuery::reset, settings_.server_reset_query);
+    server.start_query(InternalQuery::reset, settings_.server_reset_query);
     return;
   }
   make_idle(server);
@@ -188,15 +201,15 @@ void Assignment::recycle(Server& server) {
 
 void Assignment::make_idle(Server& server) {
   Pool& pool = *server.pool;
-  if (server.dead) return;
+  if (server.closing()) return;
   if (!use<CommitConfirmer>().idle() && use<CommitConfirmer>().takes(server)) [[unlikely]] return;
-  move_to(server, ServerState::idle, pool.idle);
-  if (pool.catalog.polls && use<CatalogReader>().refreshes(server)) return;
-  use<WorkerSharing>().publish(pool);  // before those of other workers are read (share.h)
+  server.move_to(ServerState::idle);
+  if (pool.catalog.polls && polls_catalog(server)) return;
+  publish(pool);  // before those of other workers are read (share.h)
   if (!pool.logins.empty()) [[unlikely]] use<LoginChecks>().serve_logins(pool);
   if (!use<WorkerSharing>().hand_over(pool) && !pool.waiting.empty()) {
     serve_queue(pool);
-    if (!pool.idle.empty() && !pool.waiting.empty()) use<Connector>().open_servers(pool);
+    if (!pool.idle.empty() && !pool.waiting.empty()) open_servers(pool);
   }
   if (pool.to_trade != 0) [[unlikely]] pool.wake();
 }
@@ -206,18 +219,45 @@ void Assignment::serve_queue(Pool& pool) {
     Client& client = *next++;
     if (!assign(pool, client)) {
       // A reader whose member has busy servers lets those behind it use the idle servers of other members.
-      if (client.reader && !pool.idle.empty() && may_assign(pool) && ServerPicker::has_server_of(pool, client) && client.queue.is_linked()) {
+      if (client.reader && !pool.idle.empty() && may_assign(pool) && ServerPicker::has_server_of(pool, client) && client.is_linked()) {
         next = std::next(pool.waiting.iterator_to(client));
         continue;
       }
       break;
     }
-    client.queue.unlink();
-    use<WorkerSharing>().publish(pool);
+    client.unlink();
+    publish(pool);
     if (client.server->internal_query == InternalQuery::none) client.resume();
     next = pool.waiting.begin();
   }
-  use<WorkerSharing>().publish(pool);
+  publish(pool);
+}
+
+void Assignment::query_ended(Server& server) {
+  if (server.close_when_free) return server.close(server.close_reason);
+  make_idle(server);
+}
+
+// A poll does not postpone server_idle_timeout, nor change the order in which servers are used.
+void Assignment::poll_ended(Server& server) {
+  Pool& pool = *server.pool;
+  const TimePoint idle_since = server.idle_since;
+  const uint64_t assignments = pool.stats.assignments;
+  query_ended(server);
+  if (assignments != pool.stats.assignments || std::ranges::none_of(pool.idle, [&](const Server& each) { return &each == &server; })) return;
+  server.unlink();
+  server.since = idle_since;
+  pool.idle.insert(std::ranges::find_if(pool.idle, [&](const Server& each) { return each.since <= idle_since; }), server);
+}
+
+// The last client of this server may return at once, so Maintenance has some time to find another one.
+bool Assignment::polls_catalog(Server& server) {
+  const TimePoint due = server.catalog.due_time();
+  if (now() < due || server.reservation.is_firm(now())) return false;
+  if (server.pool->waiting.empty() && (now() < due + CatalogReader::kPollInterval / 2 || server.reservation.is_reserved(now()))) return false;
+  server.catalog.refresh();
+  server.query_started();
+  return true;
 }
 
 }  // namespace pgdba::pool

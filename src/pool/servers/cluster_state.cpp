@@ -4,7 +4,7 @@
 #include <array>
 
 #include "model/published_settings.h"
-#include "pool/session/parameters.h"
+#include "pool/pools/connections.h"
 
 namespace pgdba::pool {
 
@@ -121,7 +121,7 @@ RouteState reader_route(const ClusterState& state) {
   return with_cluster_state(std::move(route), state);
 }
 
-std::string_view verify_question() {
+std::string_view verify_sql() {
   static const std::string text = std::string(kReadCommitted) +
                                   "SELECT pg_catalog.pg_is_in_recovery(), (SELECT system_identifier FROM pg_catalog.pg_control_system()), " +
                                   model::published_setting("pgdba.term") + ", " + model::published_setting("pgdba.ha_config") +
@@ -133,7 +133,7 @@ std::string starts_of(const std::vector<std::optional<std::string>>& row) {
   return row.size() > 4 && row[0] == "f" && row[3] != "t" ? row[4].value_or("") : "";
 }
 
-std::string judge_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected, const Rules& rules) {
+std::string verify_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected, const Rules& rules) {
   if (row.size() < 4 || !row[0] || !row[1]) return "the server did not report its role";
   if (expected.system_identifier != 0 && *row[1] != std::to_string(expected.system_identifier)) return "the server belongs to another cluster";
   if (server.pool->database->route != Route::primary) return {};

@@ -14,8 +14,8 @@
 #include <string>
 #include <vector>
 
-#include "pool/worker_state.h"
-#include "pool/rules.h"
+#include "pool/connection/context.h"
+#include "pool/connection/rules.h"
 
 namespace pgdba::pool {
 
@@ -92,8 +92,8 @@ struct ClusterState {
 RouteState primary_route(const ClusterState& state, const Rules& rules);
 RouteState reader_route(const ClusterState& state);
 
-// Asked of each new server of a cluster; judge_server() gets the row. Empty: it is the right one.
-std::string_view verify_question();
+// Asked of each new server of a cluster; verify_server() gets the row. Empty: it is the right one.
+std::string_view verify_sql();
 // pgdba.starts from that row. Empty while the primary blocks clients, because its commits may not be replicated yet (G4).
 std::string starts_of(const std::vector<std::optional<std::string>>& row);
 // A leader that is being promoted has these two answers. A connection that got in before its gate closed is kept, and lent only
@@ -108,7 +108,7 @@ struct Expected {
   bool own_term = false;
   bool standby = false;
 };
-std::string judge_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected, const Rules& rules = {});
+std::string verify_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected, const Rules& rules = {});
 
 // The switchover that is in etcd, as far as poolers care.
 struct SwitchoverKey {

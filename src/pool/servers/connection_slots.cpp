@@ -2,11 +2,6 @@
 
 #include <utility>
 
-#include "pool/closer.h"
-#include "pool/registry.h"
-#include "pool/servers/connector.h"
-#include "pool/servers/queue_order.h"
-
 namespace pgdba::pool {
 
 namespace {
@@ -46,7 +41,7 @@ std::optional<std::unique_ptr<Slot>> ConnectionSlots::take(Pool& pool, const std
   }
   if (pool.slot_request && pool.slot_request->limit != known.limit) withdraw(pool);
   if (!pool.slot_request) {
-    pool.slot_request = std::make_unique<SlotRequest>(known.limit, &pool, worker_);
+    pool.slot_request = std::make_unique<SlotRequest>(known.limit, &pool, context_.worker);
     pool.slot_request->assignments = pool.stats.assignments;
   }
   SlotRequest& request = *pool.slot_request;
@@ -81,8 +76,7 @@ void ConnectionSlots::arrived(Server& server) {
 
 bool ConnectionSlots::measured(Server& server) {
   if (!server.slot) return true;
-  const bool stays =
-      server.slot->limit->measured(*server.slot, server.start ? server.start->capacity : std::nullopt, now());
+  const bool stays = server.slot->limit->measured(*server.slot, server.arrival.capacity, now());
   notify(server.slot->limit);
   if (!stays) server.close("it has only counted the connections of its server");
   return stays;
@@ -105,9 +99,9 @@ void ConnectionSlots::notify(const std::shared_ptr<ServerLimit>& limit) {
 }
 
 void ConnectionSlots::serve(ServerLimit& limit) {
-  limit.notified[worker_] = false;
+  limit.notified[context_.worker] = false;
   // Each step notifies again.
-  if (Pool* pool = limit.next_on(worker_)) {
+  if (Pool* pool = limit.next_on(context_.worker)) {
     reconsider(*pool);
     pool->wake();
   } else if (Server* server = longest_idle(limit)) {
@@ -138,7 +132,7 @@ bool ConnectionSlots::yields_to_claim(Server& server) {
     notify(server.slot->limit);  // another server may have been idle for longer
     return false;
   }
-  if (!server.check.has_served) return false;
+  if (!server.has_served) return false;
   if (limit.claim() != ServerLimit::kExcess && !over(server.connected_at, now(), kTurn)) return false;
   evict(server);
   return true;

@@ -8,11 +8,11 @@
 
 #include <map>
 
-#include "pool/component.h"
+#include "pool/pools/registry.h"
 
 namespace pgdba::pool {
 
-class ConnectionSlots : Component<Closer, Connector, Registry> {
+class ConnectionSlots : Component<Registry> {
  public:
   using Component::Component;
   enum class Need : uint8_t { spare, client };

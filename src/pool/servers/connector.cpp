@@ -2,14 +2,8 @@
 
 #include <algorithm>
 
-#include "pool/closer.h"
-#include "pool/login/connect_failures.h"
-#include "pool/login/replication.h"
-#include "pool/registry.h"
-#include "pool/servers/connection_slots.h"
+#include "pool/pools/login_failures.h"
 #include "pool/servers/replica_reads.h"
-#include "pool/servers/server_picker.h"
-#include "pool/servers/worker_sharing.h"
 
 namespace pgdba::pool {
 
@@ -21,15 +15,11 @@ void Connector::make_way(std::string_view server_database) {
     Pool& pool = *use<Registry>().pools()[i];
     if (pool.database->server_name != server_database) continue;
     pool.times.makes_way_until = now() + kExclusiveAccessWait;
-    while (!pool.idle.empty())
-      pool.idle.front().close("a command needs exclusive access to the database");
+    while (!pool.idle.empty()) pool.idle.front().close("a command needs exclusive access to the database");
     pool.failure.reset();
     if (pool.busy.empty() && pool.assigned.empty() && pool.arriving.empty()) pool.welcome.known = false;
     for (ServerList* list : {&pool.busy, &pool.assigned}) {
-      for (Server& server : *list) {
-        server.close_when_free = true;
-        server.close_reason = "a command needs exclusive access to the database";
-      }
+      for (Server& server : *list) server.close_later("a command needs exclusive access to the database");
     }
   }
 }
@@ -53,48 +43,17 @@ int Connector::give_way(const Crowding& crowding) {
   return static_cast<int>(idle.size());
 }
 
-int Connector::min_size(const Pool& pool) const {
-  const int wanted = pool.database->min_pool_size.value_or(settings_.min_pool_size);
-  const int most = configured_size(pool);
-  return most == 0 ? wanted : std::min(wanted, most);
-}
-
-int Connector::pool_size(const Pool& pool) const {
-  const int size = configured_size(pool), pinned = pinned_servers(pool);
-  return size == 0 || pinned == 0 ? size : size + std::min(pinned, max_pinned(pool));
-}
-
-int Connector::max_pinned(const Pool& pool) const {
-  constexpr int kLeast = 20;
-  const int configured = settings_.max_pinned_servers;
-  return configured != 0 ? configured : std::max(kLeast, 2 * configured_size(pool));
-}
-
-int Connector::configured_size(const Pool& pool) const {
-  if (pool.user_settings != nullptr && pool.user_settings->pool_size) return *pool.user_settings->pool_size;
-  if (pool.database->pool_size) return *pool.database->pool_size;
-  return settings_.default_pool_size;
-}
-
-int Connector::reserve_size(const Pool& pool) const {
-  if (pool.user_settings != nullptr && pool.user_settings->reserve_pool_size)
-    return *pool.user_settings->reserve_pool_size;
-  if (pool.database->reserve_pool_size) return *pool.database->reserve_pool_size;
-  return settings_.reserve_pool_size;
-}
-
 void Connector::open_servers(Pool& pool, bool may_ask) {
   launch_for_queue(pool, may_ask);
-  if (pool.slot_request && !ConnectionSlots::waits(pool)) use<ConnectionSlots>().withdraw(pool);  // it needs no server any more
-  if (pool.idle.empty() || pool.waiting.empty() || !may_assign(pool)) return;
-  if (pool.connecting == 0 && !pool.asked && pool.busy.empty()) use<ServerPicker>().use_idle(pool);
+  if (pool.slot_request && !ConnectionSlots::waits(pool))
+    use<ConnectionSlots>().withdraw(pool);  // it needs no server any more
 }
 
 void Connector::launch_for_queue(Pool& pool, bool may_ask) {
-  if (!pool.replicas.empty()) use<Replication>().open_servers(pool);
+  if (!pool.replicas.empty()) launch_for_replication(pool);
   if (!may_assign(pool) || (pool.waiting.empty() && pool.logins.empty())) return;
   if (may_ask && use<WorkerSharing>().ask_others(pool)) return;
-  if (ConnectionSlots::waits(pool) || use<ConnectFailures>().delays_retry(pool)) return;
+  if (ConnectionSlots::waits(pool) || delays_retry(pool)) return;
   // A full pool with a queue is the common case under load, so it is detected without the ledger's lock.
   const int size = pool_size(pool);
   if (size > 0 && (pool.share == nullptr ? pool.servers : pool.share->servers.load()) >= size)
@@ -107,7 +66,7 @@ void Connector::launch_for_queue(Pool& pool, bool may_ask) {
   // reads a large catalog.
   int wanted = -static_cast<int>(std::ranges::count_if(pool.busy, [](const Server& server) {
     return !server.arrival.preconnected && !server.confirmation && !server.beyond_limits &&
-           !(server.reading && server.catalog->is_large());
+           !(server.catalog.reads() && server.catalog.attached()->is_large());
   }));
   for (auto client = pool.waiting.begin(); client != pool.waiting.end() && wanted < at_once; ++client) ++wanted;
   if (!pool.logins.empty() && pool.idle.empty()) ++wanted;  // one server checks all logins
@@ -123,6 +82,14 @@ void Connector::launch_for_queue(Pool& pool, bool may_ask) {
     if (has_choice) pool.times.full_until = now() + kBetweenAttemptsToGrow.count();
     if (verdict == Ledger::Verdict::pool_full) open_reserve(pool, size);
     return;
+  }
+}
+
+// Such a server logs in with its client's startup parameters, is never assigned to another, and closes with it.
+void Connector::launch_for_replication(Pool& pool) {
+  while (!pool.replicas.empty() && may_assign(pool) && !delays_retry(pool)) {
+    if (launch(pool, pool_size(pool), Evict::ours_too, &pool.replicas.front()) != Ledger::Verdict::taken) return;
+    pool.replicas.pop_front();
   }
 }
 
@@ -162,8 +129,7 @@ Ledger::Verdict Connector::launch(Pool& pool, int limit, Evict evict, Client* de
   server.member = member;
   if (dedicated != nullptr) {
     server.replication = true;
-    server.client = dedicated;
-    dedicated->server = &server;
+    server.attach(*dedicated);
   }
   host_.connect(server);
   return verdict;
@@ -171,15 +137,14 @@ Ledger::Verdict Connector::launch(Pool& pool, int limit, Evict evict, Client* de
 
 Server& Connector::add_server(Pool& pool) {
   auto* server = new Server;  // Registry deletes it
-  server->agenda = &state_.agenda;
   server->id = ledger_.new_id();
-  server->pool = &pool;
+  server->join(&pool);
   server->connected_at = server->arrival.since = now();
-  server->check.losses = losses_of(pool);
+  server->losses = losses_of(pool);
   server->parameters = parameters_.empty();
   ++pool.servers;
   ++pool.connecting;
-  move_to(*server, ServerState::connecting, pool.arriving);
+  server->move_to(ServerState::connecting);
   return *server;
 }
 
@@ -199,7 +164,7 @@ bool Connector::evict_for(const Pool& pool) {
   }
   if (oldest == nullptr) return false;
   oldest->close(oldest->pool->database == pool.database ? "evicted for max_db_connections"
-                                                                              : "evicted for max_user_connections");
+                                                        : "evicted for max_user_connections");
   return true;
 }
 

@@ -4,12 +4,14 @@
 // has failed, only one connection at a time is opened for waiting clients, apart from the reserve pool.
 #pragma once
 
-#include "pool/component.h"
+#include "pool/pools/registry.h"
+#include "pool/servers/connection_slots.h"
+#include "pool/servers/server_picker.h"
+#include "pool/servers/worker_sharing.h"
 
 namespace pgdba::pool {
 
-class Connector
-    : Component<Closer, ConnectFailures, Registry, Replication, ServerPicker, WorkerSharing, ConnectionSlots> {
+class Connector : Component<ConnectionSlots, Registry, ServerPicker, WorkerSharing> {
  public:
   using Component::Component;
   enum class Evict : uint8_t { no, others, ours_too };
@@ -18,10 +20,6 @@ class Connector
   void make_way(std::string_view server_database);
   // Closes idle servers whose connection slots another pool needs. Returns their number.
   int give_way(const Crowding& crowding);
-  [[nodiscard]] int min_size(const Pool& pool) const;
-  [[nodiscard]] int pool_size(const Pool& pool) const;  // including the servers of pinned clients
-  [[nodiscard]] int max_pinned(const Pool& pool) const;
-  [[nodiscard]] int reserve_size(const Pool& pool) const;
   // Opens one server per waiting client, up to connects_at_once. The first is opened alone, so that a wrong password is
   // tried only once and a promotion is not slowed down.
   void open_servers(Pool& pool, bool may_ask = true);
@@ -32,7 +30,7 @@ class Connector
   void server_closed(Server& server);
 
  private:
-  [[nodiscard]] int configured_size(const Pool& pool) const;
+  void launch_for_replication(Pool& pool);
   void launch_for_queue(Pool& pool, bool may_ask);
   void open_reserve(Pool& pool, int size);
   bool evict_for(const Pool& pool);

@@ -7,7 +7,7 @@
 #include <algorithm>
 #include <cstdint>
 
-#include "pool/worker_state.h"
+#include "pool/connection/context.h"
 
 namespace pgdba::pool {
 

@@ -2,13 +2,6 @@
 
 #include <algorithm>
 
-#include "pool/closer.h"
-#include "pool/login/server_verifier.h"
-#include "pool/relay/internal_queries.h"
-#include "pool/servers/cluster_state.h"
-#include "pool/servers/connection_slots.h"
-#include "pool/servers/connector.h"
-
 namespace pgdba::pool {
 
 namespace {
@@ -25,10 +18,6 @@ std::vector<Server*> preconnected_servers(Pool& pool) {
   return found;
 }
 
-bool asks_for_promotion(const Server& server) {
-  return server.arrival.early && server.internal_query != InternalQuery::none;
-}
-
 }  // namespace
 
 void Preconnector::candidate_changed(Pool& pool) {
@@ -39,7 +28,7 @@ void Preconnector::candidate_changed(Pool& pool) {
     pool.idle.back().close("the primary is about to move");
   const auto shared = std::ranges::count_if(pool.assigned, [](const Server& server) {
     return server.client != nullptr && !server.replication && !server.client->session_mode &&
-           server.client->session.pins == 0;
+           server.client->session.pins() == 0;
   });
   // A quarter remains, because clients are served until the pooler holds them.
   pool.to_trade = static_cast<int>((pool.idle.size() + static_cast<size_t>(shared)) * 3 / 4);
@@ -49,14 +38,16 @@ void Preconnector::replace_idle_servers(Pool& pool) {
   for (; pool.traded > 0; --pool.traded) {
     const std::string& candidate = route(pool.database->route).candidate;
     auto slot = use<ConnectionSlots>().take(pool, candidate, ConnectionSlots::Need::spare);
-    if (!slot || ledger_.take_server(pool, use<Connector>().pool_size(pool)) != Ledger::Verdict::taken) continue;
+    if (!slot || ledger_.take_server(pool, pool_size(pool)) != Ledger::Verdict::taken) continue;
     Server& server = use<Connector>().add_server(pool);
     server.slot = std::move(*slot);
     server.arrival.preconnected = true;
     server.member = candidate;
     host_.connect(server);
   }
-  if (pool.to_trade == 0 || pool.idle.empty() || pool.connecting >= settings_.connects_at_once || pool.paused || state_.paused) return;
+  if (pool.to_trade == 0 || pool.idle.empty() || pool.connecting >= settings_.connects_at_once || pool.paused ||
+      context_.paused)
+    return;
   --pool.to_trade;
   ++pool.traded;
   pool.idle.back().close("the primary is about to move");
@@ -70,28 +61,6 @@ void Preconnector::keep_for_new_leader(Pool& pool) {
     server->arrival.preconnected = false;
     server->arrival.early = server->state == ServerState::busy;
     server->arrival.since = now();
-  }
-}
-
-void Preconnector::wait_for_promotion(Server& server) {
-  if (std::ranges::any_of(server.pool->busy, asks_for_promotion)) return;
-  use<InternalQueries>().start(server, InternalQuery::verify,
-                               directory_.verify_query(*server.pool) + std::string(kAfterAPause));
-}
-
-void Preconnector::poll_promotion(Pool& pool, Poll which) {
-  if (which == Poll::one && std::ranges::any_of(pool.busy, asks_for_promotion)) return;
-  std::vector<Server*> resting;
-  for (Server& server : pool.busy) {
-    if (server.arrival.early && server.internal_query == InternalQuery::none && (which == Poll::all || resting.empty()))
-      resting.push_back(&server);
-  }
-  for (Server* server : resting) {
-    if (!server->arrival.early) continue;
-    if (settings_.rules.verify_after_promotion)
-      use<InternalQueries>().start(*server, InternalQuery::verify, directory_.verify_query(pool));
-    else
-      server->arrival.early = false, use<ServerVerifier>().accepted(*server);
   }
 }
 

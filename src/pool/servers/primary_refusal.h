@@ -5,15 +5,15 @@
 // 08007, and any other 08006.
 #pragma once
 
-#include "pool/component.h"
+#include "pool/login/client_login.h"
+#include "pool/pools/registry.h"
+#include "pool/servers/recovery_driver.h"
 
 namespace pgdba::pool {
 
-class PrimaryRefusal : Component<Closer, RecoveryDriver, Registry> {
+class PrimaryRefusal : Component<ClientAuthenticator, RecoveryDriver, Registry> {
  public:
   using Component::Component;
-  // After the startup packet. True: the client has been closed.
-  bool refuses_login(Client& client);
   // Closes the server connections to the primary, and the clients that have one or wait for one.
   void close_servers();
   void close_clients();  // when the servers have been closed

@@ -10,8 +10,8 @@
 #include <span>
 #include <string_view>
 
-#include "pool/connections.h"
-#include "pool/settings.h"
+#include "pool/connection/settings.h"
+#include "pool/pools/connections.h"
 
 namespace pgdba::pool {
 

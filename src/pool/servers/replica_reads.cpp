@@ -4,10 +4,6 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/closer.h"
-#include "pool/relay/internal_queries.h"
-#include "pool/relay/message_cursor.h"
-#include "pool/servers/assignment.h"
 
 namespace pgdba::pool {
 
@@ -89,11 +85,11 @@ std::string ReplicaReads::member_for_new_server(const Pool& pool) {
 void ReplicaReads::ask(Server& server, bool after_pause) {
   const bool measures = server.client->reader->step == Reader::Step::measure;
   server.arrival.row.clear();
-  want_input(*server.client, false);
+  server.client->want_input(false);
   const bool on_primary = measures && !Environment::route(Route::primary).standby;
-  use<InternalQueries>().start(server, InternalQuery::position,
-                               std::string(kReadCommitted).append(on_primary ? kPrimaryPosition : kReplicaPosition) +
-                                   (after_pause ? " FROM pg_catalog.pg_sleep(0.01)" : ""));
+  server.start_query(InternalQuery::position,
+                     std::string(kReadCommitted).append(on_primary ? kPrimaryPosition : kReplicaPosition) +
+                         (after_pause ? " FROM pg_catalog.pg_sleep(0.01)" : ""));
 }
 
 bool ReplicaReads::checks_position(Server& server) {
@@ -107,8 +103,7 @@ bool ReplicaReads::checks_position(Server& server) {
   return false;
 }
 
-// In each case the client queues again, at the front, for the member that has been decided.
-void ReplicaReads::position_answered(Server& server) {
+bool ReplicaReads::position_answered(Server& server) {
   Client& client = *server.client;
   Reader& reader = *client.reader;
   Pool& pool = *server.pool;
@@ -117,8 +112,12 @@ void ReplicaReads::position_answered(Server& server) {
   const std::optional<int64_t> position = !denied && row[0] ? parse_int(*row[0]) : std::nullopt;
   if (reader.step == Reader::Step::measure) {
     if (!position && !denied) {
-      if (!over(reader.asked_at, now(), settings_.failover_hold_timeout)) return ask(server, true);
-      return client.close({.sqlstate = "08006", .text = "no member is known to have what this session has read"});
+      if (!over(reader.asked_at, now(), settings_.failover_hold_timeout)) {
+        ask(server, true);
+        return false;
+      }
+      client.close({.sqlstate = "08006", .text = "no member is known to have what this session has read"});
+      return false;
     }
     reader.member = server.member;
     reader.next_move = now() + kNextMove.count();
@@ -127,18 +126,21 @@ void ReplicaReads::position_answered(Server& server) {
     reader.position = without_page_header(position.value_or(0));
     reader.wanted = moves ? candidate : server.member;
     reader.step = moves ? Reader::Step::compare : Reader::Step::none;
-    return use<Assignment>().requeue(client);
+    return true;
   }
   const bool caught_up = position && *position >= reader.position;
-  if (!caught_up && position && !over(reader.asked_at, now(), kWaitForReplay)) return ask(server, true);
+  if (!caught_up && position && !over(reader.asked_at, now(), kWaitForReplay)) {
+    ask(server, true);
+    return false;
+  }
   if (caught_up) reader.member = server.member;
   reader.wanted = reader.member;
   reader.step = Reader::Step::none;
-  use<Assignment>().requeue(client);
+  return true;
 }
 
 void ReplicaReads::snapshot_exported(Server& server) {
-  if (std::exchange(server.left.exports_snapshot, true)) return;
+  if (std::exchange(server.exports_snapshot, true)) return;
   const Export exported{server.id, server.pool->database->name, server.member};
   const size_t workers = server.pool->share != nullptr ? server.pool->share->workers : 1;
   for (size_t worker = 0; worker < workers; ++worker)
@@ -146,7 +148,7 @@ void ReplicaReads::snapshot_exported(Server& server) {
 }
 
 void ReplicaReads::snapshot_ended(Server& server) {
-  server.left.exports_snapshot = false;
+  server.exports_snapshot = false;
   const size_t workers = server.pool->share != nullptr ? server.pool->share->workers : 1;
   for (size_t worker = 0; worker < workers; ++worker) {
     host_.post_to_worker(worker, [id = server.id](WorkerTargets there) {

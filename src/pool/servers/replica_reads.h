@@ -7,11 +7,11 @@
 // have replayed more.
 #pragma once
 
-#include "pool/component.h"
+#include "pool/pools/component.h"
 
 namespace pgdba::pool {
 
-class ReplicaReads : Component<Assignment, Closer, InternalQueries> {
+class ReplicaReads : Component<> {
  public:
   using Component::Component;
   // Sets the member that the client wants for its next transaction.
@@ -22,7 +22,8 @@ class ReplicaReads : Component<Assignment, Closer, InternalQueries> {
 
   // The client has a server. True: it waits for InternalQuery::position.
   bool checks_position(Server& server);
-  void position_answered(Server& server);
+  // True: the client queues again, at the front, for the member that has been decided.
+  bool position_answered(Server& server);
 
   void snapshot_exported(Server& server);
   void snapshot_ended(Server& server);

@@ -2,18 +2,18 @@
 
 #include <algorithm>
 
-#include "pool/admin.h"
-#include "pool/closer.h"
-#include "pool/login/admission.h"
-#include "pool/recovery/recovery_driver.h"
-#include "pool/registry.h"
-#include "pool/servers/assignment.h"
 #include "pool/servers/connection_slots.h"
-#include "pool/servers/connector.h"
-#include "pool/servers/preconnect.h"
-#include "pool/servers/replica_reads.h"
 
 namespace pgdba::pool {
+
+bool is_due_for_recall(const Server& server) {
+  const Client* client = server.client;
+  if (!server.recall.is_linked() || client == nullptr || client->recovery) return false;
+  // The pin for a pending signal ends by itself.
+  return (client->session.pins() & ~trace::signaled) != 0 && client->pass == 0 && server.pass == 0 &&
+         server.internal_query == InternalQuery::none && server.hidden_queries == 0 && server.requests.clean() &&
+         server.transaction.status() == 'I';
+}
 
 void Routing::retire(Route which, const std::function<bool(const Server&)>& keep, std::string_view why) {
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {  // a pool may be added meanwhile
@@ -26,8 +26,7 @@ void Routing::retire(Route which, const std::function<bool(const Server&)>& keep
     for (ServerList* list : {&pool.assigned, &pool.busy}) {
       for (Server& server : *list) {
         if (server.close_when_free || keep(server)) continue;
-        server.close_when_free = true;
-        server.close_reason = why;
+        server.close_later(why);
       }
     }
     for (Server* server : idle) server->close(why);
@@ -35,7 +34,7 @@ void Routing::retire(Route which, const std::function<bool(const Server&)>& keep
 }
 
 void Routing::set_route(Route which, RouteState state) {
-  RouteState& known = use<WorkerState>().routes[static_cast<size_t>(which)];
+  RouteState& known = context_.routes[static_cast<size_t>(which)];
   const bool newer = state.term > known.term;
   const bool other_role = which == Route::primary && state.standby != known.standby;
   const bool other_candidate = newer || state.candidate != known.candidate;
@@ -66,7 +65,7 @@ void Routing::set_route(Route which, RouteState state) {
       }
       for (Server* server : old)
         use<RecoveryDriver>().server_lost(*server, LossCause::superseded, "the primary has moved");
-      use<Preconnector>().poll_promotion(pool, Preconnector::Poll::one);
+      use<ServerVerifier>().poll_promotion(pool, ServerVerifier::Poll::one);
     }
     pool.readers.known = false;
     if (is_for_readers(pool)) use<ReplicaReads>().reroute(pool);
@@ -79,10 +78,10 @@ void Routing::set_route(Route which, RouteState state) {
 bool Routing::session_waits(Client& client, std::string_view in) {
   if (in.empty() || in[0] == wire::frontend::terminate) return false;
   const Server& server = *client.server;
-  if (!held(*client.pool)) return Admin::is_due_for_recall(server);
+  if (!held(*client.pool)) return is_due_for_recall(server);
   if (client.pass != 0 || client.replication || server.transaction.status() != 'I' || server.copying) return false;
-  want_input(client, false);
-  if (client.queue.is_linked()) return true;
+  client.want_input(false);
+  if (client.is_linked()) return true;
   client.request_at = now();
   client.notified = false;
   client.pool->sessions.push_back(client);
@@ -93,7 +92,7 @@ bool Routing::session_waits(Client& client, std::string_view in) {
 void Routing::resume_sessions(Pool& pool) {
   while (!pool.sessions.empty() && !held(pool)) {
     Client& client = pool.sessions.front();
-    client.queue.unlink();
+    client.unlink();
     client.resume();
   }
 }
@@ -106,7 +105,8 @@ RouteLoad Routing::load(Route which, std::vector<const Client*>* in_flight) cons
     if (pool->database->route != which && !(with_readers && is_for_readers(*pool))) continue;
     for (const Server& server : pool->assigned) {
       // A switchover waits neither for replication connections nor for idle sessions.
-      const bool keeps = server.client != nullptr && (server.client->session_mode || server.client->session.pins != 0);
+      const bool keeps =
+          server.client != nullptr && (server.client->session_mode || server.client->session.pins() != 0);
       const bool rests = keeps && server.requests.empty() && server.transaction.status() == 'I' && !server.copying &&
                          server.internal_query == InternalQuery::none;
       load.assigned += server.replication || rests ? 0 : 1;

@@ -6,12 +6,19 @@
 
 #include <functional>
 
-#include "pool/component.h"
+#include "pool/login/admission.h"
+#include "pool/pools/registry.h"
+#include "pool/servers/preconnect.h"
+#include "pool/servers/recovery_driver.h"
+#include "pool/servers/replica_reads.h"
+#include "pool/servers/server_verifier.h"
 
 namespace pgdba::pool {
 
-class Routing : Component<Admission, Assignment, Closer, Connector, Preconnector, RecoveryDriver, Registry,
-                          ReplicaReads, WorkerState> {
+// True: Admin takes this server from its pinned client at the end of the round.
+bool is_due_for_recall(const Server& server);
+
+class Routing : Component<Admission, Preconnector, RecoveryDriver, Registry, ReplicaReads, ServerVerifier> {
  public:
   using Component::Component;
   void set_route(Route which, RouteState state);

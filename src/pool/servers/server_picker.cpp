@@ -2,12 +2,7 @@
 
 #include <algorithm>
 
-#include "pool/closer.h"
-#include "pool/login/connect_failures.h"
-#include "pool/relay/relay_text.h"
-#include "pool/servers/assignment.h"
-#include "pool/servers/connector.h"
-#include "pool/sql/builtin_functions.h"
+#include "pool/pools/login_failures.h"
 #include "wire/pg_parse.h"
 
 namespace pgdba::pool {
@@ -28,9 +23,8 @@ Traces traces_of_next(const Client& client, std::string_view input) {
   }
   const auto bind = message.type == wire::frontend::bind ? wire::parse_bind(message.body) : std::nullopt;
   if (!bind) return {};
-  const StatementRef* statement = bind->statement.empty()     ? &client.session.unnamed
-                                  : client.session.statements ? client.session.statements->find(bind->statement)
-                                                              : nullptr;
+  const StatementRef* statement =
+      bind->statement.empty() ? &client.statements.unnamed() : client.statements.find(bind->statement);
   return statement != nullptr && *statement ? (*statement)->traces : Traces{};
 }
 
@@ -38,17 +32,13 @@ Traces traces_of_next(const Client& client, std::string_view input) {
 
 Server* ServerPicker::last_server(const Client& client) {
   for (Server& server : client.pool->idle) {
-    if (server.id == client.last_server) return server.left.last_client == client.id ? &server : nullptr;
+    if (server.id == client.last_server) return server.reservation.last_client() == client.id ? &server : nullptr;
   }
   return nullptr;
 }
 
-bool ServerPicker::is_reserved(const Server& server) const {
-  return now() < server.left.reserved_until;
-}
-
 bool ServerPicker::can_grow(const Pool& pool) const {
-  const int size = use<Connector>().pool_size(pool);
+  const int size = pool_size(pool);
   const int servers = pool.share == nullptr ? pool.servers : pool.share->servers.load();
   return !pool.failure && now() >= pool.times.full_until && (size == 0 || servers < size || pool.connecting > 0);
 }
@@ -56,27 +46,27 @@ bool ServerPicker::can_grow(const Pool& pool) const {
 // PostgreSQL fixes temp_buffers when a session first uses a temporary table.
 bool ServerPicker::fits(const Server& server, const Client& client) const {
   if (client.reader && !client.reader->wanted.empty() && server.member != client.reader->wanted) return false;
-  if (!server.left.temp_buffers || server.left.last_client == client.id || server.pool->failure) return true;
-  const std::string* wanted = find_setting(client.session.parameters->own, "temp_buffers");
-  return !client.session.sets_temp_buffers && (wanted == nullptr || *wanted == *server.left.temp_buffers);
+  if (!server.session.tracker.temp_buffers() || server.reservation.last_client() == client.id || server.pool->failure)
+    return true;
+  const std::string* wanted = find_setting(client.parameters->own, "temp_buffers");
+  return !client.sets_temp_buffers && (wanted == nullptr || *wanted == *server.session.tracker.temp_buffers());
 }
 
 bool ServerPicker::prefers_last_server(const Client& client) const {
-  return client.session.draw != 0 || (resets_servers(client) && !settings_.server_round_robin);
+  return client.session.has_drawn() || (resets_servers(client) && !settings_.server_round_robin);
 }
 
 // An idle server beside a queue is one that the waiting clients leave to its last client.
-bool ServerPicker::prepare(Client& client, std::string_view input) {
+ServerPicker::Turn ServerPicker::prepare(Client& client, std::string_view input) {
   Pool& pool = *client.pool;
   Server* last = !pool.waiting.empty() && prefers_last_server(client) ? last_server(client) : nullptr;
   const bool reserved = last != nullptr && is_reserved(*last);
-  if (!reserved && !pool.has_used_temp_tables) return last != nullptr;
+  if (!reserved && !pool.session.has_used_temp_tables) return last != nullptr ? Turn::first : Turn::queue;
   const Traces traces = traces_of_next(client, input);
-  client.session.sets_temp_buffers = std::ranges::count(traces.settings, "temp_buffers") != 0;
-  if (!reserved || (traces.kinds & trace::sequence) != 0) return last != nullptr;
-  last->left.reserved_until = 0;
-  use<Assignment>().serve_queue(pool);
-  return last_server(client) != nullptr;
+  client.sets_temp_buffers = std::ranges::count(traces.settings, "temp_buffers") != 0;
+  if (!reserved || (traces.kinds & trace::sequence) != 0) return last != nullptr ? Turn::first : Turn::queue;
+  last->reservation.cancel();
+  return Turn::after_queue;
 }
 
 Server* ServerPicker::pick(Pool& pool, const Client& client) const {
@@ -87,10 +77,10 @@ Server* ServerPicker::pick(Pool& pool, const Client& client) const {
     // It holds the client's sequence values, or no other client has to wait behind this one.
     const auto returns_soon = [&](const Server& server) {
       return server.internal_query == InternalQuery::catalog && server.id == client.last_server &&
-             server.left.last_client == client.id;
+             server.reservation.last_client() == client.id;
     };
     const bool alone = pool.waiting.empty() || &pool.waiting.front() == &pool.waiting.back();
-    if (last == nullptr && client.session.draw != 0 && (client.session.asks_sequences || alone) &&
+    if (last == nullptr && client.session.has_drawn() && (client.session.asks_sequences() || alone) &&
         std::ranges::any_of(pool.busy, returns_soon))
       return nullptr;
   }
@@ -98,7 +88,7 @@ Server* ServerPicker::pick(Pool& pool, const Client& client) const {
   for (Server& server : pool.idle) {
     if (!fits(server, client)) continue;
     if (is_reserved(server)) {
-      if (!server.left.firmly_reserved) reserved = &server;
+      if (!server.reservation.is_firm(now())) reserved = &server;
     } else if (is_in_use(server)) {
       in_use = &server;
     } else {
@@ -113,13 +103,13 @@ Server* ServerPicker::pick(Pool& pool, const Client& client) const {
 
 bool ServerPicker::could_move(const Pool& pool, const Client& client) const {
   return std::ranges::any_of(pool.idle, [&](const Server& server) {
-    return is_in_use(server) && fits(server, client) && !(is_reserved(server) && server.left.firmly_reserved);
+    return is_in_use(server) && fits(server, client) && !server.reservation.is_firm(now());
   });
 }
 
 Server* ServerPicker::spare(Pool& pool) const {
   for (Server& server : pool.idle) {
-    if (is_reserved(server) && server.left.firmly_reserved) continue;
+    if (server.reservation.is_firm(now())) continue;
     if ((!is_reserved(server) && !is_in_use(server)) || !can_grow(pool)) return &server;
   }
   return nullptr;
@@ -127,46 +117,36 @@ Server* ServerPicker::spare(Pool& pool) const {
 
 bool ServerPicker::has_server_of(const Pool& pool, const Client& client) {
   const auto is_of_member = [&](const Server& server) {
-    return server.member == client.reader->wanted && (server.client == nullptr || server.client->session.pins == 0);
+    return server.member == client.reader->wanted && (server.client == nullptr || server.client->session.pins() == 0);
   };
   return client.reader &&
          (std::ranges::any_of(pool.assigned, is_of_member) || std::ranges::any_of(pool.busy, is_of_member));
 }
 
-void ServerPicker::use_idle(Pool& pool) {
-  pool.times.full_until = std::max(pool.times.full_until, now() + 1);
-  use<Assignment>().serve_queue(pool);
-  if (pool.waiting.empty() || pool.connecting != 0 || use<ConnectFailures>().delays_retry(pool)) return;
-  const Client& client = pool.waiting.front();
-  if (has_server_of(pool, client) && !over(client.request_at, now(), kBeforeReplacement)) return;
-  const auto unfit = std::find_if(pool.idle.rbegin(), pool.idle.rend(),
-                                  [&](const Server& server) { return !fits(server, client) && !is_reserved(server); });
-  if (unfit != pool.idle.rend()) unfit->close("a waiting client needs another server");
-}
-
-void ServerPicker::released(Server& server, Client& client) const {
+void ServerPicker::released(Server& server, const Client& client) const {
   const bool keeps = resets_servers(client) && !settings_.server_round_robin && !client.own;
-  server.left.in_use_until = keeps ? now() + kActive.count() : 0;
-  if (server.left.draw == 0 || client.session.tracking == Tracking::off) return;
-  client.session.draw = std::exchange(server.left.draw, 0);
-  server.left.firmly_reserved = std::ranges::count(server.pool->followed_draws, client.session.draw) != 0;
-  server.left.reserved_draw = client.session.draw;
-  server.left.reserved_until = now() + (server.left.firmly_reserved ? kFirmReservation : kReservation).count();
-}
-
-void ServerPicker::assigned(Server& server, const Client& client) const {
-  Leftovers& left = server.left;
-  // No call has followed that statement in time, so it must not hold up clients again.
-  if (left.firmly_reserved && !is_reserved(server)) std::erase(server.pool->followed_draws, left.reserved_draw);
-  left.firmly_reserved = false;
-  if (left.last_client != client.id) left.reserved_until = 0;
+  server.reservation.use_until(keeps ? now() + kActive.count() : 0);
+  const uint32_t draw = server.session.sequences.take_draw();
+  if (draw == 0) return;
+  const bool firm = std::ranges::count(server.pool->session.followed_draws, draw) != 0;
+  server.reservation.reserve(draw, firm, now() + (firm ? kFirmReservation : kReservation).count());
 }
 
 void ServerPicker::client_closed(const Client& client) {
   Server* last = last_server(client);
   if (last == nullptr || (!is_reserved(*last) && !is_in_use(*last))) return;
-  last->left.reserved_until = last->left.in_use_until = 0;
+  last->reservation.cancel();
+  last->reservation.use_until(0);
   client.pool->wake();
+}
+
+Server* ServerPicker::replaceable(Pool& pool) const {
+  if (pool.waiting.empty() || pool.connecting != 0 || delays_retry(pool)) return nullptr;
+  const Client& client = pool.waiting.front();
+  if (has_server_of(pool, client) && !over(client.request_at, now(), kBeforeReplacement)) return nullptr;
+  const auto unfit = std::find_if(pool.idle.rbegin(), pool.idle.rend(),
+                                  [&](const Server& server) { return !fits(server, client) && !is_reserved(server); });
+  return unfit != pool.idle.rend() ? &*unfit : nullptr;
 }
 
 }  // namespace pgdba::pool

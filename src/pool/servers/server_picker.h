@@ -7,36 +7,37 @@
 // A reservation never keeps a pool from growing. The cost does not depend on the number of clients.
 #pragma once
 
-#include "pool/component.h"
+#include "pool/pools/component.h"
 
 namespace pgdba::pool {
 
-class ServerPicker : Component<Assignment, Closer, ConnectFailures, Connector> {
+class ServerPicker : Component<> {
  public:
   using Component::Component;
-  // Before the client asks for a server; `input` begins with its next message. True: it need not queue.
-  bool prepare(Client& client, std::string_view input);
+  // Before the client asks for a server; `input` begins with its next message. `after_queue`: it gets its last
+  // server if no waiting client takes that.
+  enum class Turn : uint8_t { queue, first, after_queue };
+  Turn prepare(Client& client, std::string_view input);
   // Null: none of the idle servers is for this client.
   Server* pick(Pool& pool, const Client& client) const;
   // An idle server would suit the client, but another active client has used it last.
   [[nodiscard]] bool could_move(const Pool& pool, const Client& client) const;
+  static Server* last_server(const Client& client);  // null: it is not idle
   // One that another worker can have.
   Server* spare(Pool& pool) const;
-  // Clients wait although servers are idle, and no new one is on its way.
-  void use_idle(Pool& pool);
+  // An idle server that has to make room, because it does not suit the first waiting client.
+  Server* replaceable(Pool& pool) const;
 
-  void released(Server& server, Client& client) const;
-  void assigned(Server& server, const Client& client) const;
+  void released(Server& server, const Client& client) const;
   void client_closed(const Client& client);
   [[nodiscard]] static bool has_server_of(const Pool& pool, const Client& client);
 
  private:
   [[nodiscard]] bool fits(const Server& server, const Client& client) const;
-  [[nodiscard]] bool is_reserved(const Server& server) const;
-  [[nodiscard]] bool is_in_use(const Server& server) const { return now() < server.left.in_use_until; }
+  [[nodiscard]] bool is_reserved(const Server& server) const { return server.reservation.is_reserved(now()); }
+  [[nodiscard]] bool is_in_use(const Server& server) const { return server.reservation.is_in_use(now()); }
   [[nodiscard]] bool prefers_last_server(const Client& client) const;
   [[nodiscard]] bool can_grow(const Pool& pool) const;
-  static Server* last_server(const Client& client);
 };
 
 }  // namespace pgdba::pool

@@ -1,16 +1,6 @@
 #include "pool/servers/worker_sharing.h"
 
-#include <cstdlib>
 #include <limits>
-
-#include "pool/closer.h"
-#include "pool/login/login_checks.h"
-#include "pool/registry.h"
-#include "pool/servers/assignment.h"
-#include "pool/servers/connection_slots.h"
-#include "pool/servers/connector.h"
-#include "pool/servers/queue_order.h"
-#include "pool/servers/server_picker.h"
 
 namespace pgdba::pool {
 
@@ -19,7 +9,6 @@ namespace {
 // A client of another worker has priority if it has waited more than twice as long, plus this margin. With strict order, servers would move between
 // workers with every transaction.
 constexpr TimePoint kMuchLonger = 10'000;
-constexpr TimePoint kOldestStep = 1000;  // the precision of the published time
 
 // A client of another worker has priority over this one if it was queued before that time.
 TimePoint own_priority(const Client& client, TimePoint now) {
@@ -28,33 +17,14 @@ TimePoint own_priority(const Client& client, TimePoint now) {
 
 }  // namespace
 
-void WorkerSharing::publish_change(Pool& pool) {
-  PoolShare::Side& side = pool.share->sides[worker_];
-  if (const bool idle = !pool.idle.empty() && may_assign(pool); idle != pool.shown.idle) {
-    side.idle.store(idle ? 1 : 0);
-    pool.shown.idle = idle;
-  }
-  const Client* first = !pool.waiting.empty() ? &pool.waiting.front() : !pool.logins.empty() ? &pool.logins.front() : nullptr;
-  const TimePoint oldest = first == nullptr ? 0 : queued_since(*first);
-  if (oldest == 0 ? pool.shown.oldest != 0 : (pool.shown.oldest == 0 || std::abs(oldest - pool.shown.oldest) > kOldestStep)) {
-    side.oldest.store(oldest);
-    pool.shown.oldest = oldest;
-  }
-  if (const bool waits = first != nullptr; waits != pool.shown.waiting) {
-    side.waiting.store(waits ? 1 : 0);
-    pool.share->sides_waiting.fetch_add(waits ? 1 : -1);
-    pool.shown.waiting = waits;
-  }
-}
-
 bool WorkerSharing::hand_over(Pool& pool) {
   if (pool.idle.empty()) return false;
   if (use<ConnectionSlots>().yields(pool.idle.front())) return pool.idle.empty();
   if (pool.share == nullptr) return false;
   if (pool.share->sides_waiting.load() == (pool.shown.waiting ? 1 : 0)) return false;  // no client waits on another worker
   const TimePoint before = pool.waiting.empty() ? std::numeric_limits<TimePoint>::max() : own_priority(pool.waiting.front(), now());
-  const size_t other = pool.share->longest_waiting_beside(worker_, before);
-  if (other == worker_ || !may_assign(pool)) return false;
+  const size_t other = pool.share->longest_waiting_beside(context_.worker, before);
+  if (other == context_.worker || !may_assign(pool)) return false;
   Server* spare = use<ServerPicker>().spare(pool);
   if (spare == nullptr) return false;
   host_.give_to_worker(other, take_out(*spare));
@@ -65,8 +35,8 @@ bool WorkerSharing::hand_over(Pool& pool) {
 bool WorkerSharing::ask_others(Pool& pool) {
   if (pool.share == nullptr) return false;
   if (pool.asked) return true;
-  const size_t other = pool.share->idle_beside(worker_);
-  if (other == worker_) return false;
+  const size_t other = pool.share->idle_beside(context_.worker);
+  if (other == context_.worker) return false;
   pool.asked = true;
   host_.ask_worker(pool, other);
   return true;
@@ -85,51 +55,33 @@ std::optional<Transfer> WorkerSharing::give_away(std::string_view database, std:
 
 Transfer WorkerSharing::take_out(Server& server) {
   Pool& pool = *server.pool;
-  server.list.unlink();
+  server.unlink();
   --pool.servers;
   Transfer transfer{&server, pool.database->name, pool.user, pool.welcome.reported, *server.parameters, *pool.welcome.defaults};
   server.parameters = nullptr;
-  server.catalog = nullptr;
-  server.pool = nullptr;
+  server.join(nullptr);
   return transfer;
 }
 
-void WorkerSharing::adopt(Transfer transfer, Pool& pool) {
+Server& WorkerSharing::adopt(Transfer transfer, Pool& pool) {
   Server& server = *transfer.server;
   pool.asked = false;
-  server.agenda = &state_.agenda;
-  server.pool = &pool;
+  server.join(&pool);
   server.parameters = parameters_.intern(std::move(transfer.parameters));
   ++pool.servers;
-  server.left.reserved_until = 0;
-  if (server.left.temp_buffers) pool.has_used_temp_tables = true;
+  server.reservation.cancel();
+  if (server.session.tracker.temp_buffers()) pool.session.has_used_temp_tables = true;
   if (!pool.welcome.known) {
     pool.welcome.reported = std::move(transfer.welcome);
     pool.welcome.defaults = parameters_.intern(std::move(transfer.defaults));
     pool.welcome.known = true;
   }
-  if (server.term < route(pool.database->route).term) {
-    server.close("the primary has moved");
-    return;
-  }
   // A command may have arrived during the transfer.
   const bool outdated = server.start && pool.defaults.supersede(server.start->fingerprint, server.connected_at);
-  if (outdated || pool.paused || state_.paused || server.connected_at <= pool.times.reconnected_at) {
-    server.close("database configuration changed");
-    return;
-  }
-  if (server.close_when_free || server.outdated) {
-    server.close(server.close_reason);
-    return;
-  }
-  use<Assignment>().make_idle(server);
-  if (!pool.waiting.empty()) pool.wake();
-}
-
-void WorkerSharing::refused(Pool& pool) {
-  pool.asked = false;
-  use<Connector>().open_servers(pool, false);
-  use<LoginChecks>().serve_logins(pool);
+  if (server.term < route(pool.database->route).term) server.close("the primary has moved");
+  else if (outdated || pool.paused || context_.paused || server.connected_at <= pool.times.reconnected_at) server.close("database configuration changed");
+  else if (server.close_when_free || server.outdated) server.close(server.close_reason);
+  return server;
 }
 
 }  // namespace pgdba::pool

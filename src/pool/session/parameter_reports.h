@@ -9,7 +9,7 @@
 #include <utility>
 #include <vector>
 
-#include "pool/session/parameters.h"
+#include "pool/connection/parameters.h"
 
 namespace pgdba::pool {
 

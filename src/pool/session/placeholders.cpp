@@ -33,12 +33,12 @@ std::string placeholder_named_in(std::string_view message, const ParameterSet& s
   return found;
 }
 
-std::string drop_placeholder(ParameterSpace& space, Session& session, const std::string& name,
-                             std::string_view sqlstate, std::string_view message) {
+std::string drop_placeholder(Frontend& client, const std::string& name, std::string_view sqlstate,
+                             std::string_view message) {
   if (name.empty()) return {};
-  session.parameters = space.without(session.parameters, name);
-  if (session.startup) session.startup = space.without(session.startup, name);
-  std::erase_if(session.greeting.packet, [&](const Setting& setting) { return iequals(setting.name, name); });
+  client.parameters = client.context->parameters.without(client.parameters, name);
+  if (client.startup) client.startup = client.context->parameters.without(client.startup, name);
+  std::erase_if(client.greeting.packet, [&](const Setting& setting) { return iequals(setting.name, name); });
   const std::string detail = "The parameter \"" + name + "\" has been removed from this session.";
   std::string notice;
   wire::append_notice(notice, {.severity = "WARNING", .sqlstate = sqlstate, .message = message, .detail = detail});
@@ -47,31 +47,15 @@ std::string drop_placeholder(ParameterSpace& space, Session& session, const std:
 
 }  // namespace
 
-bool has_untried_placeholder(Server& server, const ParameterSet& settings) {
-  constexpr size_t kMostRemembered = 1024;
-  std::set<std::string>& accepted = server.left.placeholders;
-  if (accepted.size() > kMostRemembered) accepted.clear();
-  const auto is_untried = [&](const Setting& setting) {
-    return setting.name.find('.') != std::string::npos && !accepted.contains(setting.name);
-  };
-  for (const Setting& setting : server.parameters->own) {
-    if (is_untried(setting)) accepted.insert(setting.name);
-  }
-  return server.check.has_served && std::ranges::any_of(settings.own, is_untried);
-}
-
-std::string drop_rejected_placeholder(ParameterSpace& space, Session& session, std::string_view sqlstate,
-                                      std::string_view message) {
+std::string drop_rejected_placeholder(Frontend& client, std::string_view sqlstate, std::string_view message) {
   // An unknown name, an invalid value, a missing privilege, or a parameter that no session can set.
   if (sqlstate != kReservedPrefix && sqlstate != "22023" && sqlstate != "42501" && sqlstate != "55P02") return {};
-  return drop_placeholder(space, session, placeholder_named_in(message, *session.parameters), sqlstate, message);
+  return drop_placeholder(client, placeholder_named_in(message, *client.parameters), sqlstate, message);
 }
 
-std::string drop_startup_placeholder(ParameterSpace& space, Session& session, const Server& server,
-                                     const LoginQuery& query) {
-  if (query.error_state != kReservedPrefix || !server.check.has_served || !session.startup) return {};
-  const std::string name = placeholder_named_in(query.error_message, *session.startup);
-  return drop_placeholder(space, session, name, query.error_state, query.error_message);
+std::string drop_startup_placeholder(Frontend& client, std::string_view sqlstate, std::string_view message) {
+  if (sqlstate != kReservedPrefix || !client.startup) return {};
+  return drop_placeholder(client, placeholder_named_in(message, *client.startup), sqlstate, message);
 }
 
 }  // namespace pgdba::pool

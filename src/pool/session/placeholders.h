@@ -8,21 +8,18 @@
 #include <string>
 #include <string_view>
 
-#include "pool/connections.h"
+#include "pool/connection/conn.h"
 
 namespace pgdba::pool {
 
-// Whether `settings` has a custom parameter that this server has never accepted, and may therefore reject.
-[[nodiscard]] bool has_untried_placeholder(Server& server, const ParameterSet& settings);
-
 // For the error of a query that applied the session's settings, which can then be repeated. Returns the NoticeResponse
 // for the client. Empty: the error has another cause, and the session is unchanged.
-[[nodiscard]] std::string drop_rejected_placeholder(ParameterSpace& space, Session& session, std::string_view sqlstate,
+[[nodiscard]] std::string drop_rejected_placeholder(Frontend& client, std::string_view sqlstate,
                                                     std::string_view message);
 
 // The same for a login check. A preloaded library also makes a direct login fail, so this applies only to an unknown
-// name on a server that other clients have used.
-[[nodiscard]] std::string drop_startup_placeholder(ParameterSpace& space, Session& session, const Server& server,
-                                                   const LoginQuery& query);
+// name, and only on a server that other clients have used.
+[[nodiscard]] std::string drop_startup_placeholder(Frontend& client, std::string_view sqlstate,
+                                                   std::string_view message);
 
 }  // namespace pgdba::pool

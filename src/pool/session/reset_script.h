@@ -9,8 +9,7 @@
 #include <string_view>
 #include <vector>
 
-#include "pool/prepared/statements.h"
-#include "pool/session/parameters.h"
+#include "pool/connection/parameters.h"
 
 namespace pgdba::pool {
 
@@ -54,29 +53,6 @@ class ResetPipeline {
   std::string messages_;
   std::vector<std::string> prepared_;
   uint32_t statements_ = 0, settings_ = 0, unanswered_ = 0;
-};
-
-// What a server keeps for SessionReset (session_reset.h).
-struct ResetState {
-  static constexpr size_t kMixedPlans = 2;  // as `plans`: they suit no client, whose hashes are odd
-
-  bool due = false;          // its session is that of another client
-  bool holds_input = false;  // the pending pipeline is followed by a whole batch of the client
-  size_t plans = 0;          // ParserSettings::hash under which its plans were made; 0: it has none
-  ParameterSet initial;      // the tracked values after RESET ALL
-  ResetPipeline pipeline;
-  // For another server, should the pending pipeline fail: the client's requests behind it, and its unnamed statement
-  // before them. They are not repeatable if they are too large, or one has been answered.
-  bool repeatable = false;
-  std::string requests;
-  StatementRef unnamed;
-};
-
-// How the servers of a pool are reset.
-enum class ResetMethod : uint8_t {
-  query,        // until one has succeeded
-  pipeline,     // where the settings allow it
-  discard_all,  // the role lacks a privilege for the others
 };
 
 }  // namespace pgdba::pool

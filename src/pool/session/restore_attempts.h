@@ -9,7 +9,7 @@
 #include <string_view>
 #include <vector>
 
-#include "pool/session/parameters.h"
+#include "pool/connection/parameters.h"
 
 namespace pgdba::pool {
 

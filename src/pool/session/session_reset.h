@@ -6,35 +6,68 @@
 // closed.
 #pragma once
 
-#include "pool/component.h"
-#include "wire/pg_frame.h"
+#include "pool/session/reset_script.h"
+#include "pool/session/sequence_values.h"
 
 namespace pgdba::pool {
 
-class SessionReset
-    : Component<Assignment, Batch, CatalogReader, Closer, InternalQueries, RecoveryDriver, StatementRelay> {
- public:
-  using Component::Component;
-  // True: the client waits for the reset, and is then assigned again.
-  bool assigned(Server& server);
-  void released(Server& server, const Client& client) const;
-  void query_answered(Server& server);
-  void query_failed(Server& server, std::string_view error_body);
+inline constexpr std::string_view kResetFailed = "its session could not be reset: ";
 
-  // Before the client's first request, if the reset is still due. It includes the client's settings.
-  void send_pipeline(Server& server);
-  static void note_requests(Server& server, std::string_view requests);
-  // With ResetState::holds_input. True: a request of this type waits until the pipeline has been answered.
-  bool holds(Client& client, char type) const;
-  // While the pipeline is pending. False: the server has been closed.
-  bool read_response(Server& server, const wire::Message& message);
+inline bool resets_servers(const Frontend& client) {
+  return client.context->settings.reset_servers && client.tracking != Tracking::off;
+}
+
+class SessionReset : SessionPart {
+ public:
+  SessionReset(Backend& server, SessionState& state, SequenceValues& sequences)
+      : SessionPart(server, state), sequences_(sequences) {}
+  void logged_in() { initial_.values = server_.parameters->values; }
+  void assigned(bool other_client) { due_ = (due_ || other_client) && resets_servers(client()); }
+  void released() {
+    if (!due_ && state_.plans() != 0 && changes_constants()) state_.mix_plans();
+  }
+  [[nodiscard]] bool due() const { return due_; }
+  // Before the client's first request. True: it has to wait for send_query(), and is then assigned again.
+  bool needs_query() {
+    if (state_.plans() == 0) state_.set_plans(parser_hash());
+    return due_ && is_likely_to_fail();
+  }
+  // Before a reset. True: PostgreSQL would parse the server's prepared statements again under other settings.
+  [[nodiscard]] bool changes_constants() const { return state_.plans() != parser_hash(); }
+  void send_query();
+  void query_answered();
+  void query_failed(std::string_view error_body);
+
+  // In front of the client's first request. It includes the client's settings. `unnamed` is kept for a repetition.
+  void send_pipeline(bool repeatable, StatementRef unnamed);
+  [[nodiscard]] bool pending() const { return pipeline_.pending(); }
+  void note_requests(std::string_view requests);
+  void batch_ended() { holds_input_ = true; }
+  [[nodiscard]] bool holds_input() const { return holds_input_; }
+  void command_completed();
+  void forget_statements() { pipeline_.forget_statements(); }
+
+  // After an error in the pipeline. The requests behind it can be repeated unless they are too large, or the pooler
+  // has answered one.
+  [[nodiscard]] bool failed_in_settings() const { return pipeline_.applies_settings(); }
+  [[nodiscard]] const std::string* repeatable_requests() const { return repeatable_ ? &requests_ : nullptr; }
+  [[nodiscard]] const StatementRef& unnamed() const { return unnamed_; }
+  void request_answered() { repeatable_ = false; }
 
  private:
-  [[nodiscard]] bool needs_query(const Server& server) const;
-  ResetOptions begin(Server& server);
-  Parameters initial_parameters(Server& server);
-  void repeat_elsewhere(Server& server, std::string_view why);
-  void pipeline_failed(Server& server, std::string_view error_body);
+  [[nodiscard]] size_t parser_hash() const { return space().parser_settings(*client().parameters)->hash; }
+  [[nodiscard]] bool is_likely_to_fail() const;
+  ResetOptions begin();
+  Parameters initial_parameters();
+
+  SequenceValues& sequences_;
+  bool due_ = false;          // the session is that of another client
+  bool holds_input_ = false;  // the pending pipeline is followed by a whole batch of the client
+  bool repeatable_ = false;
+  ParameterSet initial_;  // the tracked values after RESET ALL
+  ResetPipeline pipeline_;
+  std::string requests_;
+  StatementRef unnamed_;
 };
 
 }  // namespace pgdba::pool

@@ -4,11 +4,8 @@
 #include <charconv>
 
 #include "base/text.h"
-#include "pool/relay/batch.h"
-#include "pool/relay/internal_requests.h"
-#include "pool/relay/relay_text.h"
-#include "pool/relay/request_relay.h"
-#include "pool/session/text_search_config.h"
+#include "pool/connection/internal_requests.h"
+#include "pool/connection/text_search_config.h"
 #include "pool/sql/client_encoding.h"
 #include "wire/pg_build.h"
 #include "wire/pg_parse.h"
@@ -48,37 +45,12 @@ bool has_doubtful_quoting(std::string_view text, bool unsafe_encoding) {
   return lexer.ambiguous() || (unsafe_encoding && !ascii && (contains("\x81\x5f") || contains("$")));
 }
 
-bool may_have_other_role(const Server& server) {
-  const Traces& seen = server.left.traces;
-  return (seen.kinds & (trace::path | trace::settings | trace::function)) != 0 ||
-         (server.start && server.start->role != "none") ||
-         std::ranges::any_of(server.parameters->own, is_identity, &Setting::name);
-}
-
-bool may_quote_all(const Server& server) {
-  constexpr std::string_view kName = "quote_all_identifiers";
-  return (server.start && server.start->quotes_all) || find_setting(server.parameters->own, kName) != nullptr ||
-         std::ranges::count(server.left.traces.settings, kName) != 0;
-}
-
-void append_hidden(Server& server, std::string& messages, const std::vector<std::string>& statements) {
+void append_hidden(Backend& server, std::string& messages, const std::vector<std::string>& statements) {
   for (const std::string& sql : statements) {
-    InternalRequests::open_portal(server, messages, sql);
-    InternalRequests::execute_portal(server, messages, 0);
+    open_portal(server, messages, sql);
+    execute_portal(server, messages, 0);
   }
-  InternalRequests::close_portal(server, messages);
-}
-
-// DISCARD ALL commits at once. In a transaction of their own, the statements survive a later error in the pipeline, and
-// an error among them makes the client's next statements fail.
-void append_after_discard(Server& server, std::string& messages, std::vector<std::string> statements) {
-  statements.insert(statements.begin(), "BEGIN ISOLATION LEVEL READ COMMITTED");
-  statements.emplace_back("COMMIT");
-  const Requests& requests = server.requests;
-  std::erase_if(server.ours.after_discard, [&](RequestRange each) { return each.end <= requests.first_number(); });
-  const uint64_t begin = requests.next_number();
-  append_hidden(server, messages, statements);
-  server.ours.after_discard.push_back({begin, requests.next_number()});
+  close_portal(server, messages);
 }
 
 }  // namespace
@@ -109,34 +81,58 @@ std::string Insertions::with_client_position(std::string_view error_message) con
   return message;
 }
 
-std::string StartupResets::take_privileged(const Server& server, std::vector<Setting>& startup) {
-  if (!server.pool->access.setting_functions || !may_have_other_role(server)) return {};
+bool StartupResets::may_have_other_role() const {
+  const Traces& seen = state_.traces();
+  return (seen.kinds & (trace::path | trace::settings | trace::function)) != 0 ||
+         (server_.start && server_.start->role != "none") ||
+         std::ranges::any_of(server_.parameters->own, is_identity, &Setting::name);
+}
+
+bool StartupResets::may_quote_all() const {
+  constexpr std::string_view kName = "quote_all_identifiers";
+  return (server_.start && server_.start->quotes_all) || find_setting(server_.parameters->own, kName) != nullptr ||
+         std::ranges::count(state_.traces().settings, kName) != 0;
+}
+
+// DISCARD ALL commits at once. In a transaction of their own, the statements survive a later error in the pipeline, and
+// an error among them makes the client's next statements fail.
+void StartupResets::append_after_discard(std::string& messages, std::vector<std::string> statements) {
+  statements.insert(statements.begin(), "BEGIN ISOLATION LEVEL READ COMMITTED");
+  statements.emplace_back("COMMIT");
+  const Requests& requests = server_.requests;
+  std::erase_if(after_discard_, [&](RequestRange each) { return each.end <= requests.first_number(); });
+  const uint64_t begin = requests.next_number();
+  append_hidden(server_, messages, statements);
+  after_discard_.push_back({begin, requests.next_number()});
+}
+
+std::string StartupResets::take_privileged(std::vector<Setting>& startup) const {
+  if (!pool().access.setting_functions || !may_have_other_role()) return {};
   const auto rest = std::ranges::stable_partition(startup, [](const Setting& each) {
     return never_refused(each.name) || is_identity(each.name) || each.name.find('.') != std::string::npos;
   });
   const std::vector<Setting> privileged(rest.begin(), rest.end());
   startup.erase(rest.begin(), rest.end());
   if (privileged.empty()) return {};
-  return privileged_statement(privileged, server.pool->user) +
+  return privileged_statement(privileged, pool().user) +
          " AND (n OPERATOR(pg_catalog.=) ANY('{session_authorization,role}') OR n OPERATOR(pg_catalog.=) ANY("
          "SELECT pg_catalog.lower(name COLLATE pg_catalog.\"C\") FROM pg_catalog.pg_show_all_settings() "
          "WHERE source OPERATOR(pg_catalog.<>) 'session'));";
 }
 
 // The user and the role come last, in that order.
-std::vector<Setting> StartupResets::affected(const Client& client, const Reset& reset) const {
+std::vector<Setting> StartupResets::affected(const Reset& reset) const {
   std::vector<Setting> settings;
-  if (!client.session.startup) return settings;
-  const ParameterSet& startup = *client.session.startup;
-  const Server& server = *client.server;
-  const bool knows_defaults = server.start && client.pool->database->connect_query.empty();
+  if (!client().startup) return settings;
+  const ParameterSet& startup = *client().startup;
+  const bool knows_defaults = server_.start && pool().database->connect_query.empty();
   for (size_t i = 0; i < startup.values.size(); ++i) {
-    if (!startup.values[i] || !server.parameters->values[i]) continue;
-    if (knows_defaults && server.start->parameters.values[i] == startup.values[i]) continue;
-    settings.push_back({lower(parameters_.names()[i]), *startup.values[i]});
+    if (!startup.values[i] || !server_.parameters->values[i]) continue;
+    if (knows_defaults && server_.start->parameters.values[i] == startup.values[i]) continue;
+    settings.push_back({lower(space().names()[i]), *startup.values[i]});
   }
   settings.insert(settings.end(), startup.own.rbegin(), startup.own.rend());
-  const bool reads_only = client.pool->database->route == Route::replica;
+  const bool reads_only = pool().database->route == Route::replica;
   std::erase_if(settings, [&](const Setting& each) {
     return !is_reset_by(reset, each.name) || (reads_only && each.name == "default_transaction_read_only");
   });
@@ -144,42 +140,38 @@ std::vector<Setting> StartupResets::affected(const Client& client, const Reset& 
   return settings;
 }
 
-std::vector<std::string> StartupResets::statements_after(Client& client, const Reset& reset) const {
-  Server& server = *client.server;
-  const bool functions = client.pool->access.setting_functions;
+std::vector<std::string> StartupResets::statements_after(const Reset& reset) const {
+  const bool functions = pool().access.setting_functions;
   // Only RESET ALL and DISCARD ALL reset a parameter that the current role may not set.
-  const bool may_lack_privileges = functions && reset.name == "all" && may_have_other_role(server);
+  const bool may_lack_privileges = functions && reset.name == "all" && may_have_other_role();
   // Switching quote_all_identifiers would hide an earlier RESET of it from the restore after the query.
-  const bool may_switch_quoting = functions && may_quote_all(server) && (reset.name == "all" || !server.left.undone);
+  const bool may_switch_quoting = functions && may_quote_all() && (reset.name == "all" || !state_.needs_restore());
   std::vector<std::string> statements;
   std::vector<Setting> privileged;
-  for (Setting& setting : affected(client, reset)) {
-    const bool own = find_setting(client.session.startup->own, setting.name) != nullptr;
-    if (own && !reset.local) server.left.traces.kinds |= trace::listed;
+  for (Setting& setting : affected(reset)) {
+    const bool own = find_setting(client().startup->own, setting.name) != nullptr;
+    if (own && !reset.local) state_.add(trace::listed);
     if (own && may_lack_privileges && !never_refused(setting.name) && !is_identity(setting.name))
       privileged.push_back(std::move(setting));
     else if (may_switch_quoting && setting.name == kTextSearchConfig)
       statements.push_back("SELECT " + set_text_search_config(setting.value, reset.local));
     else
-      statements.push_back(set_statement(setting, reset.local, functions, may_quote_all(server)));
+      statements.push_back(set_statement(setting, reset.local, functions, may_quote_all()));
   }
-  if (!privileged.empty()) statements.push_back(privileged_statement(privileged, client.pool->user));
+  if (!privileged.empty()) statements.push_back(privileged_statement(privileged, pool().user));
   return statements;
 }
 
-bool StartupResets::refuses(Client& client, std::string_view text, const Traces& traces) const {
-  const auto may_affect = [&](const std::string& name) {
-    return !affected(client, {.name = name, .discards = true}).empty();
-  };
-  const bool unsafe_encoding = quoting_of(parameters_, *client.server) == sql::Quoting::unknown &&
-                               client.session.parameters->values[0] != "UTF8";
+bool StartupResets::refuses(std::string_view text, const Traces& traces) const {
+  const auto may_affect = [&](const std::string& name) { return !affected({.name = name, .discards = true}).empty(); };
+  const bool unsafe_encoding = state_.quoting() == sql::Quoting::unknown && client().parameters->values[0] != "UTF8";
   const auto is_in_doubt = [&](const Reset& reset) {
-    return !affected(client, reset).empty() && has_doubtful_quoting(text.substr(0, reset.end), unsafe_encoding);
+    return !affected(reset).empty() && has_doubtful_quoting(text.substr(0, reset.end), unsafe_encoding);
   };
   if (traces.ambiguous ? std::ranges::none_of(traces.reset_names, may_affect)
                        : std::ranges::none_of(traces.resets, is_in_doubt))
     return false;
-  client.server->naming.refusal = {
+  server_.refusal = {
       .severity = "ERROR",
       .sqlstate = "0A000",
       .message = "this query may reset a startup parameter, and the pooler cannot tell where its quoted text ends",
@@ -188,33 +180,35 @@ bool StartupResets::refuses(Client& client, std::string_view text, const Traces&
 }
 
 // The Query is then the first request, so no error can make the server skip it, and the transaction status is known.
-bool StartupResets::ready_for_query(Client& client, const Traces& traces) {
-  Server& server = *client.server;
-  const auto affects = [&](const Reset& reset) { return !affected(client, reset).empty(); };
-  if (server.requests.empty() || std::ranges::none_of(traces.resets, affects)) return true;
-  server.naming.forgets = true;
-  return !use<RequestRelay>().waits_for_names(client);
+bool StartupResets::needs_empty_pipeline(const Traces& traces) const {
+  return std::ranges::any_of(traces.resets, [&](const Reset& reset) { return !affected(reset).empty(); });
 }
 
-bool StartupResets::send_query(Client& client, std::string_view text, const std::vector<Reset>& resets) {
-  Server& server = *client.server;
-  if (server.requests.skipping()) return false;
+bool StartupResets::hides(const MessageCursor& cursor) {
+  const char type = *cursor.at;
+  if (type == wire::backend::row_description || type == wire::backend::data_row) return insertions_->running();
+  if (type == wire::backend::ready_for_query) insertions_.reset();
+  return type == wire::backend::command_complete && cursor.whole() && insertions_->complete(cursor.body());
+}
+
+bool StartupResets::send_query(std::string_view text, const std::vector<Reset>& resets) {
+  if (server_.requests.skipping()) return false;
   Insertions insertions;
   std::string sql;
   size_t copied = 0, position = 0;
   for (const Reset& reset : resets) {
     // The first fails, and the second only warns.
-    if ((reset.discards && !reset.alone) || (reset.local && reset.alone && server.transaction.status() == 'I'))
+    if ((reset.discards && !reset.alone) || (reset.local && reset.alone && server_.transaction.status() == 'I'))
       continue;
-    const std::vector<std::string> statements = statements_after(client, reset);
+    const std::vector<std::string> statements = statements_after(reset);
     if (statements.empty()) continue;
     if (reset.discards) {
-      send_discard(server, text, statements);
+      send_discard(text, statements);
       return true;
     }
     const std::string_view part = text.substr(copied, reset.end - copied);
     copied = reset.end;
-    position += character_count(part, client.session.parameters->values[0].value_or(""));
+    position += character_count(part, client().parameters->values[0].value_or(""));
     const size_t before = sql.append(part).size();
     for (const std::string& statement : statements) sql.append(";").append(statement);
     insertions.add({reset.ordinal, statements.size(), position, sql.size() - before});
@@ -222,58 +216,56 @@ bool StartupResets::send_query(Client& client, std::string_view text, const std:
   if (sql.empty()) return false;
   std::string message;
   wire::append_query(message, sql.append(text.substr(copied)));
-  server.requests.push(Request::query);
-  server.ours.insertions = std::make_unique<Insertions>(std::move(insertions));
-  server.naming.hidden_rows = true;
-  use<InternalRequests>().send(server, message);
+  server_.requests.push(Request::query);
+  insertions_ = std::make_unique<Insertions>(std::move(insertions));
+  server_.hidden_rows = true;
+  insert_messages(server_, message);
   return true;
 }
 
 // DISCARD ALL cannot share a Query with other statements, but it can begin a pipeline.
-void StartupResets::send_discard(Server& server, std::string_view text, const std::vector<std::string>& statements) {
+void StartupResets::send_discard(std::string_view text, const std::vector<std::string>& statements) {
   std::string messages;
   wire::append_parse(messages, "", text, {});
-  server.requests.push({Request::parse, Show::hide, {}, {}});
+  server_.requests.push({Request::parse, Show::hide, {}, {}});
   wire::append_bind(messages, "", "", {});
-  server.requests.push_hidden(Request::bind);
+  server_.requests.push_hidden(Request::bind);
   wire::append_execute(messages, "");
-  server.requests.push(Request::execute);
-  append_after_discard(server, messages, statements);
+  server_.requests.push(Request::execute);
+  append_after_discard(messages, statements);
   wire::append_sync(messages);
-  server.requests.push(Request::sync);
-  server.naming.own_unnamed = false;
-  use<InternalRequests>().send(server, messages);
+  server_.requests.push(Request::sync);
+  server_.own_unnamed = false;
+  insert_messages(server_, messages);
 }
 
-void StartupResets::bind(Client& client, std::string_view portal, const Traces* traces) {
-  PortalResets& portals = client.server->ours.portal_resets;
-  portals.erase(std::string(portal));
-  if (traces == nullptr || traces->resets.empty() || client.server->requests.skipping()) return;
-  std::vector<std::string> statements = statements_after(client, traces->resets.front());
+void StartupResets::bind(std::string_view portal, const Traces* traces) {
+  portals_.erase(std::string(portal));
+  if (traces == nullptr || traces->resets.empty() || server_.requests.skipping()) return;
+  std::vector<std::string> statements = statements_after(traces->resets.front());
   if (statements.empty()) return;
-  portals.emplace(portal, PortalReset{std::move(statements), traces->resets.front().discards});
+  portals_.emplace(portal, PortalReset{std::move(statements), traces->resets.front().discards});
 }
 
-bool StartupResets::restores_after_discard(const Server& server) {
-  const uint64_t running = server.requests.first_number();
-  return std::ranges::any_of(server.ours.after_discard,
+bool StartupResets::restores_after_discard() const {
+  const uint64_t running = server_.requests.first_number();
+  return std::ranges::any_of(after_discard_,
                              [&](RequestRange each) { return each.begin <= running && running < each.end; });
 }
 
-Step StartupResets::execute(Client& client, MessageCursor& cursor) {
-  Server& server = *client.server;
+Step StartupResets::execute(MessageCursor& cursor) {
   if (!cursor.whole() && cursor.size <= kCollect) return Step::incomplete;
-  server.requests.push(Request::execute);
-  server.transaction.execute(cursor.seen());
-  const auto portal = server.ours.portal_resets.find(cursor.body().substr(0, cursor.body().find('\0')));
-  if (portal == server.ours.portal_resets.end() || !cursor.whole()) return Step::passed;
-  use<Batch>().pass_before(cursor);
+  server_.requests.push(Request::execute);
+  server_.transaction.execute(cursor.seen());
+  const auto portal = portals_.find(cursor.body().substr(0, cursor.body().find('\0')));
+  if (portal == portals_.end() || !cursor.whole()) return Step::passed;
+  batch().pass_before(cursor);
   std::string messages(cursor.seen());
   if (portal->second.discards)
-    append_after_discard(server, messages, portal->second.statements);
+    append_after_discard(messages, portal->second.statements);
   else
-    append_hidden(server, messages, portal->second.statements);
-  use<InternalRequests>().send(server, messages);
+    append_hidden(server_, messages, portal->second.statements);
+  insert_messages(server_, messages);
   return Step::taken;
 }
 

@@ -5,8 +5,8 @@
 
 #include "base/sql_lexer.h"
 #include "base/text.h"
-#include "pool/session/parameters.h"
 #include "pool/sql/builtin_functions.h"
+#include "pool/sql/parser_dependence.h"
 #include "wire/pg_frame.h"
 
 namespace pgdba::pool {

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <span>
 
-#include "pool/session/parameters.h"
 #include "pool/sql/traces.h"
 
 namespace pgdba::pool {
@@ -27,6 +26,10 @@ Token next_operand_or_operator(Lexer& lexer) {
 }
 
 }  // namespace
+
+bool is_read_by_parser(std::string_view name) {
+  return std::ranges::find(kParserSettings, name) != kParserSettings.end();
+}
 
 uint32_t parser_kinds(std::string_view setting) {
   const auto lexer_settings = std::span(kParserSettings).first(kLexerSettings);
@@ -55,6 +58,10 @@ bool depends_on_settings(std::string_view text) {
     constants = constants || token.kind == Token::Kind::string || (compares_null && text.find('=') != text.npos);
   }
   return analyzed && constants;
+}
+
+bool is_plain(std::string_view value) {
+  return std::all_of(value.begin(), value.end(), [](char c) { return c >= ' ' && c <= '~'; });
 }
 
 }  // namespace pgdba::pool

@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "base/sql_lexer.h"
-#include "pool/session/parameters.h"
 #include "pool/sql/builtin_functions.h"
 #include "pool/sql/call_finder.h"
 #include "pool/sql/do_block.h"

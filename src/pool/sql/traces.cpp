@@ -185,7 +185,7 @@ void Traces::add_function(std::string_view name) {
 }
 
 void Traces::guess(std::string_view text) {
-  constexpr size_t kMost = 64, kLongest = 127;  // each one makes the question to the server longer
+  constexpr size_t kMost = 64, kLongest = 127;  // each one makes the session query longer
   if (guesses.size() == kMost || text.size() > kLongest || text.find('.') == std::string_view::npos ||
       !is_letter(text[0]))
     return;

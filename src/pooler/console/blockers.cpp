@@ -12,7 +12,7 @@ void end_transactions_in_flight(pool::Core& core) {
   std::vector<const pool::Client*> clients;
   (void)core.load(pool::Route::primary, &clients);
   for (const pool::Client* client : clients) {
-    if (client->own || client->dead || client->server == nullptr) continue;
+    if (client->own || client->closing() || client->server == nullptr) continue;
     if (!core.interrupt(*client->server, "forced switchover")) core.kill_client(pool::shown_id(*client));
   }
 }

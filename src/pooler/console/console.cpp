@@ -8,12 +8,12 @@
 #include "base/text.h"
 #include "net/log.h"
 #include "pool/core.h"
+#include "pooler/auth/directory.h"
 #include "pooler/console/part.h"
 #include "pooler/console/show.h"
-#include "pooler/directory.h"
-#include "pooler/limits.h"
-#include "pooler/process_control.h"
-#include "pooler/worker.h"
+#include "pooler/process/process_control.h"
+#include "pooler/workers/limits.h"
+#include "pooler/workers/worker.h"
 
 namespace pgdba::pooler {
 
@@ -133,7 +133,7 @@ void Console::tick(Worker& worker) {
     if (!entry->client->backlog) entry->stalled = false;
   }
   for (pool::Client* client : ready) {
-    if (client->dead) continue;
+    if (client->closing()) continue;
     worker.want_input(*client, true);
     worker.core().client_input(*client, {});
   }

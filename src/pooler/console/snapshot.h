@@ -14,9 +14,9 @@
 #include "conf/pooler_entries.h"
 #include "conf/pooler_settings.h"
 #include "net/resolver.h"
-#include "pool/connections.h"
-#include "pooler/leader_watch.h"
-#include "pooler/peer_pools.h"
+#include "pool/pools/connections.h"
+#include "pooler/cluster/leader_watch.h"
+#include "pooler/workers/peer_pools.h"
 
 namespace pgdba::pooler {
 

@@ -11,13 +11,13 @@
 #include "conf/pooler_rules.h"
 #include "net/resolver.h"
 #include "pool/core.h"
-#include "pool/session/session_tracker.h"
+#include "pool/pools/pins.h"
+#include "pooler/auth/directory.h"
 #include "pooler/console/blockers.h"
 #include "pooler/console/part.h"
-#include "pooler/directory.h"
-#include "pooler/limits.h"
-#include "pooler/process_control.h"
-#include "pooler/worker.h"
+#include "pooler/process/process_control.h"
+#include "pooler/workers/limits.h"
+#include "pooler/workers/worker.h"
 
 namespace pgdba::pooler {
 
@@ -75,7 +75,7 @@ std::string_view state_of(const pool::Client& client) {
     case pool::ClientState::welcome:
     case pool::ClientState::waiting: return "waiting";
     case pool::ClientState::idle: return "idle";
-    case pool::ClientState::active: return client.queue.is_linked() ? "waiting" : "active";  // a session that the move of the primary holds
+    case pool::ClientState::active: return client.is_linked() ? "waiting" : "active";  // a session that the move of the primary holds
     case pool::ClientState::console: return "active";
   }
   return "";
@@ -281,19 +281,19 @@ class Taker {
 
   ConnFigures figures_of(const pool::Client& client) const {
     ConnFigures figures;
-    common(client, client.session.parameters, figures);
+    common(client, client.parameters, figures);
     const bool console = client.state == pool::ClientState::console;
     figures.user = client.user_name;
     figures.database = console ? "pgbouncer" : client.pool != nullptr ? client.pool->database->name : "";
     figures.state = state_of(client);
     figures.replication = replication_of(client);
     figures.request_at = client.request_at + boot_to_wall_;
-    figures.pins = pool::pins_text(client.session.pins);
-    figures.pinned_at = client.session.pinned_at + boot_to_wall_;
+    figures.pins = pool::pins_text(client.session.pins());
+    figures.pinned_at = client.session.pinned_at() + boot_to_wall_;
     if (figures.state == "waiting") figures.wait_us = core_.now() - client.request_at;
     if (client.server != nullptr) figures.link = pool::shown_id(*client.server);
     if (const auto peer = worker_.peer_process(client)) figures.remote_pid = peer->pid;
-    if (client.session.statements) figures.prepared_statements = client.session.statements->size();
+    if (client.statements.named() != nullptr) figures.prepared_statements = client.statements.named()->size();
     return figures;
   }
 

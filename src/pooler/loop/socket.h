@@ -14,7 +14,7 @@
 #include <string_view>
 
 #include "conf/ip_range.h"
-#include "pool/host.h"
+#include "pool/connection/host.h"
 #include "pooler/loop/tls_stream.h"
 
 namespace pgdba::pooler {

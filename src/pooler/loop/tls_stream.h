@@ -12,8 +12,8 @@
 #include <span>
 #include <string>
 
-#include "pool/host.h"
-#include "pooler/tls.h"
+#include "pool/connection/host.h"
+#include "pooler/config/tls.h"
 
 struct ssl_st;
 

@@ -3,6 +3,8 @@
 
 #include <gtest/gtest.h>
 
+#include "pool/pools/connections.h"
+
 namespace pgdba::pool {
 namespace {
 
@@ -113,7 +115,7 @@ TEST(Follow, JudgesANewServerByItsOwnWord) {
   using Answer = std::vector<std::optional<std::string>>;
   const auto judged = [&](Route route, const Answer& row, Expected expected) {
     database.route = route;
-    return judge_server(server, row, expected);
+    return verify_server(server, row, expected);
   };
   EXPECT_EQ(judged(Route::primary, Answer{"f", "11", "4", "f"}, {11, 9, 4, true}), "");
   EXPECT_EQ(judged(Route::primary, Answer{"f", "11", std::nullopt, "f"}, {11, 9, 4, false}), "");

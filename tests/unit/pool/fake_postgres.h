@@ -13,7 +13,7 @@
 #include <string>
 #include <string_view>
 
-#include "pool/session/parameters.h"
+#include "pool/connection/parameters.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"

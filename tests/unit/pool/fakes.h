@@ -171,10 +171,10 @@ class FakeDirectory : public Directory {
   std::optional<bool> leader_admits = false;
   void remember(std::string_view, const KnownKeys&) override {}
   void remember_password(std::string_view, const Secret& password) override { typed = password; }
-  void judge(Client& client, const Secret& password) override { judged.emplace_back(&client, password); }
+  void check_password(Client& client, const Secret& password) override { judged.emplace_back(&client, password); }
   Credentials credentials(const Pool&) override { return {.secret = server_secret, .keys = {}}; }
   std::string verify_query(const Pool&) override { return verify; }
-  std::string judge(const Server&, const std::vector<std::optional<std::string>>& row) override {
+  std::string verify_result(const Server&, const std::vector<std::optional<std::string>>& row) override {
     if (row.size() == 1 && (row[0] == "standby" || row[0] == "gated")) return std::string(row[0] == "standby" ? kNotYetPrimary : kNotYetOpen);
     return row.size() == 1 && row[0] == "right" ? "" : "wrong server";
   }

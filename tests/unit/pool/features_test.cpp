@@ -93,7 +93,7 @@ struct FakeDirectory : Directory {
   }
   Credentials credentials(const Pool&) override { return {}; }
   std::string verify_query(const Pool&) override { return {}; }
-  std::string judge(const Server&, const std::vector<std::optional<std::string>>&) override { return {}; }
+  std::string verify_result(const Server&, const std::vector<std::optional<std::string>>&) override { return {}; }
   std::string may_use_console(const Client&, bool) override { return "not allowed"; }
   std::string admit_client(const Client&, const Database&) override { return limit; }
   void forget_client(const Client&, const Database&) override {}
@@ -264,8 +264,8 @@ TEST_F(Features, StatementModeRefusesBlocks) {
   EXPECT_EQ(types(said), "CE");
   EXPECT_EQ(last_error(said).text, "transaction blocks not allowed in statement pooling mode");
   EXPECT_EQ(last_error(said).sqlstate, "08P01");
-  EXPECT_TRUE(client.dead);
-  EXPECT_TRUE(server.dead);
+  EXPECT_TRUE(client.closing());
+  EXPECT_TRUE(server.closing());
 }
 
 TEST_F(Features, SessionModeKeepsTheServerAndResetsIt) {
@@ -296,11 +296,11 @@ TEST_F(Features, ServerFastCloseEndsAnObsoleteSession) {
   server.close_when_free = true;
   server.close_reason = "database configuration changed";
   pass(1s);
-  EXPECT_FALSE(client.dead) << "inside a transaction";
+  EXPECT_FALSE(client.closing()) << "inside a transaction";
   core().client_input(client, query("commit"));
   core().server_input(server, complete("COMMIT") + ready('I'));
   pass(1s);
-  EXPECT_TRUE(client.dead);
+  EXPECT_TRUE(client.closing());
   EXPECT_EQ(last_error(take(client)).text, "database configuration changed");
 }
 
@@ -328,7 +328,7 @@ TEST_F(Features, ReplicationHasItsOwnServer) {
   EXPECT_EQ(client.server, &server) << "not released between statements";
   EXPECT_EQ(core().load(Route::fixed).assigned, 0) << "a switchover does not wait for it";
   core().client_gone(client);
-  EXPECT_TRUE(server.dead) << "never used again";
+  EXPECT_TRUE(server.closing()) << "never used again";
 }
 
 TEST_F(Features, ReplicationEvictsAnIdleServer) {
@@ -338,7 +338,7 @@ TEST_F(Features, ReplicationEvictsAnIdleServer) {
   Server& idle = *host.connects[0];
   EXPECT_EQ(idle.state, ServerState::idle);
   login({{"replication", "true"}});
-  EXPECT_TRUE(idle.dead);
+  EXPECT_TRUE(idle.closing());
   ASSERT_EQ(host.connects.size(), 2U);
   EXPECT_TRUE(host.connects[1]->replication);
 }
@@ -355,13 +355,13 @@ TEST_F(Features, ReplicationWaitsForRoomAndForAServer) {
   pass(400ms);
   ASSERT_EQ(host.connects.size(), 2U);
   core().server_lost(*host.connects[1], "connect failed: refused");
-  EXPECT_FALSE(replica.dead) << "a mere failure to connect kills nobody";
+  EXPECT_FALSE(replica.closing()) << "a mere failure to connect kills nobody";
   pass(16s);
   ASSERT_EQ(host.connects.size(), 3U);
   Server& second = *host.connects[2];
   core().server_connected(second);
   core().server_input(second, error("42501", "must be superuser or replication role to start walsender"));
-  EXPECT_TRUE(replica.dead);
+  EXPECT_TRUE(replica.closing());
   const Said said = last_error(take(replica));
   EXPECT_EQ(said.sqlstate, "42501");
   EXPECT_EQ(said.text, "login failed: must be superuser or replication role to start walsender");
@@ -371,7 +371,7 @@ TEST_F(Features, ReplicationWaitsForRoomAndForAServer) {
 
 TEST_F(Features, ReplicationValueIsChecked) {
   Client& client = login({{"replication", "perhaps"}});
-  EXPECT_TRUE(client.dead);
+  EXPECT_TRUE(client.closing());
   EXPECT_EQ(last_error(take(client)).text, "invalid value for parameter \"replication\": \"perhaps\"");
 }
 
@@ -382,13 +382,13 @@ TEST_F(Features, CancelKeepsTheServerUntilItHasEnded) {
   core().client_input(client, query("select pg_sleep(9)"));
   Client& requester = ask_cancel(key_of(client));
   ASSERT_EQ(host.cancels.size(), 1U);
-  EXPECT_FALSE(requester.dead) << "libpq waits for the end of this connection";
+  EXPECT_FALSE(requester.closing()) << "libpq waits for the end of this connection";
   core().server_input(server, error("57014", "canceling statement due to user request", "ERROR") + ready('I'));
   EXPECT_EQ(server.state, ServerState::busy);
   core().client_input(client, query("select 2"));
   EXPECT_EQ(client.server, nullptr);
   core().cancel_sent(server);
-  EXPECT_TRUE(requester.dead);
+  EXPECT_TRUE(requester.closing());
   EXPECT_EQ(client.server, &server) << "free again, and lent at once";
 }
 
@@ -400,15 +400,15 @@ TEST_F(Features, CancelWaitsBehindAnother) {
   Client& second = ask_cancel(key_of(client));
   EXPECT_EQ(host.cancels.size(), 1U);
   core().cancel_sent(server);
-  EXPECT_TRUE(first.dead);
-  EXPECT_FALSE(second.dead);
+  EXPECT_TRUE(first.closing());
+  EXPECT_FALSE(second.closing());
   EXPECT_EQ(host.cancels.size(), 2U);
   Client& third = ask_cancel(key_of(client));
   pass(11s);
-  EXPECT_TRUE(third.dead) << "cancel_wait_timeout";
-  EXPECT_FALSE(second.dead);
+  EXPECT_TRUE(third.closing()) << "cancel_wait_timeout";
+  EXPECT_FALSE(second.closing());
   core().server_lost(server, "gone");
-  EXPECT_TRUE(second.dead);
+  EXPECT_TRUE(second.closing());
 }
 
 TEST_F(Features, PeersPassCancelRequestsOn) {
@@ -425,16 +425,16 @@ TEST_F(Features, PeersPassCancelRequestsOn) {
   EXPECT_EQ(host.cancels, std::vector<Server*>{&server});
   key.pid = (key.pid & 0xff0000ff) | 0x030000;
   Client& spent = ask_cancel(key);
-  EXPECT_TRUE(spent.dead);
+  EXPECT_TRUE(spent.closing());
   EXPECT_TRUE(host.at_peers.empty());
   key.secret[3] = static_cast<char>(key.secret[3] | 2);
   Client& passed = ask_cancel(key);
   ASSERT_EQ(host.at_peers.size(), 1U);
   EXPECT_EQ(host.at_peers[0].first, 3);
   EXPECT_EQ(host.at_peers[0].second.secret[3] & 3, 1);
-  EXPECT_FALSE(passed.dead);
+  EXPECT_FALSE(passed.closing());
   core().peer_cancelled(passed.id);
-  EXPECT_TRUE(passed.dead);
+  EXPECT_TRUE(passed.closing());
 }
 
 TEST_F(Features, SmallSettings) {
@@ -450,7 +450,7 @@ TEST_F(Features, SmallSettings) {
   core().client_input(client, query("select 1"));
   core().server_input(*host.connects[0], complete("SET") + ready('I'));  // application_name
   EXPECT_EQ(last_error(take(client)).text, "PQexec disallowed");
-  EXPECT_TRUE(client.dead);
+  EXPECT_TRUE(client.closing());
 }
 
 TEST_F(Features, LimitsSpeakAsPgBouncerDoes) {
@@ -465,7 +465,7 @@ TEST_F(Features, AuthTypeAnyNeedsAForcedUser) {
   EXPECT_EQ(last_error(take(first)).text, "bouncer config error");
   db().forced_user = "boss";
   Client& second = login();
-  EXPECT_FALSE(second.dead);
+  EXPECT_FALSE(second.closing());
   EXPECT_EQ(second.user_name, "boss");
 }
 
@@ -477,14 +477,14 @@ TEST_F(Features, TypedPasswordsAreKept) {
   wire::append_password(answer, "wrong");
   core().client_input(client, answer);
   core().derived(client, wire::ScramKeys{});
-  EXPECT_TRUE(client.dead);
+  EXPECT_TRUE(client.closing());
   EXPECT_TRUE(directory.typed.empty());
   Client& second = login();
   answer.clear();
   wire::append_password(answer, "blue");
   core().client_input(second, answer);
   core().derived(second, wire::ScramKeys{});
-  EXPECT_FALSE(second.dead);
+  EXPECT_FALSE(second.closing());
   EXPECT_EQ(directory.typed["joe"], "blue");
 }
 
@@ -571,9 +571,9 @@ TEST_F(Features, QueryTimeoutEndsALogin) {
 TEST_F(Features, IgnoredOptionsKeepWhatIsTracked) {
   settings.ignored_startup_parameters = {"options"};
   const Client& client = login({{"options", "-c TimeZone=Portugal -c enable_seqscan=off"}});
-  ASSERT_FALSE(client.dead);
-  EXPECT_EQ(client.session.startup->values[*core().parameters().index_of("TimeZone")], "Portugal");
-  EXPECT_TRUE(client.session.startup->own.empty());
+  ASSERT_FALSE(client.closing());
+  EXPECT_EQ(client.startup->values[*core().parameters().index_of("TimeZone")], "Portugal");
+  EXPECT_TRUE(client.startup->own.empty());
 }
 
 // Monitoring showed each unnamed statement as one that is prepared.
@@ -627,19 +627,19 @@ TEST_F(Features, FailFast) {
   core().client_input(client, query("select 1"));
   EXPECT_EQ(client.state, ClientState::waiting);
   core().server_lost(*host.connects[1], "connect failed: Connection refused");
-  EXPECT_FALSE(client.dead) << "a mere failure to connect kills nobody who waits";
+  EXPECT_FALSE(client.closing()) << "a mere failure to connect kills nobody who waits";
   Client& other = login();
   core().client_input(other, query("select 1"));
-  EXPECT_FALSE(other.dead) << "nor who comes later: PostgreSQL may be about to start";
+  EXPECT_FALSE(other.closing()) << "nor who comes later: PostgreSQL may be about to start";
   pass(16s);
   ASSERT_EQ(host.connects.size(), 3U);
   core().server_connected(*host.connects[2]);
   core().server_input(*host.connects[2], error("57P03", "the database system is starting up"));
-  EXPECT_FALSE(client.dead);
+  EXPECT_FALSE(client.closing());
   pass(16s);
   core().server_connected(*host.connects[3]);
   core().server_input(*host.connects[3], error("28P01", "password authentication failed for user \"joe\""));
-  EXPECT_TRUE(client.dead);
+  EXPECT_TRUE(client.closing());
   EXPECT_EQ(last_error(take(client)).sqlstate, "28P01");
   Client& late = login();
   core().client_input(late, query("select 1"));
@@ -660,7 +660,7 @@ TEST_F(Features, AMarkedServerIsNothingToWaitFor) {
   const std::string refusal = error("28P01", "password authentication failed for user \"joe\"");
   core().server_connected(*host.connects[1]);
   core().server_input(*host.connects[1], refusal);
-  EXPECT_FALSE(client.dead) << "the other one will be free";
+  EXPECT_FALSE(client.closing()) << "the other one will be free";
   EXPECT_TRUE(host.has_line("server login failed: FATAL password authentication failed for user \"joe\""));
   EXPECT_TRUE(host.has_line("closing because: password authentication failed for user \"joe\""));
   core().reconnect("");
@@ -669,7 +669,7 @@ TEST_F(Features, AMarkedServerIsNothingToWaitFor) {
   core().server_connected(*host.connects[2]);
   core().server_input(*host.connects[2], refusal);
   EXPECT_EQ(last_error(take(client)).text, "password authentication failed for user \"joe\"");
-  EXPECT_FALSE(busy.dead);
+  EXPECT_FALSE(busy.closing());
 }
 
 TEST_F(Features, AServerWithoutPasswordIsSaidAtOnce) {
@@ -678,7 +678,7 @@ TEST_F(Features, AServerWithoutPasswordIsSaidAtOnce) {
   std::string ask;
   wire::append_authentication_cleartext(ask);
   core().server_input(*host.connects[0], ask);
-  EXPECT_TRUE(client.dead);
+  EXPECT_TRUE(client.closing());
 }
 
 TEST_F(Features, NewWelcomeBeforeTheNextAnswer) {
@@ -702,7 +702,7 @@ TEST_F(Features, APrimaryThatIsNoneIsSuspected) {
   core().set_route(Route::primary, {.open = true, .term = 0, .fresh_until = 0, .why = {}});
   Client& client = login();
   Server& standby = answer("15.1", status("in_hot_standby", "on"));
-  EXPECT_TRUE(standby.dead);
+  EXPECT_TRUE(standby.closing());
   EXPECT_GE(host.suspicions, 1);
   pass(400ms);
   Server& server = answer("15.1", status("in_hot_standby", "off"));
@@ -710,10 +710,10 @@ TEST_F(Features, APrimaryThatIsNoneIsSuspected) {
   core().client_input(client, query("select 1"));
   core().server_input(server, status("in_hot_standby", "on"));
   EXPECT_EQ(host.suspicions, 1);
-  EXPECT_FALSE(server.dead) << "what runs, runs";
+  EXPECT_FALSE(server.closing()) << "what runs, runs";
   core().server_input(server, complete("SELECT 1") + ready('I'));
-  EXPECT_TRUE(server.dead);
-  EXPECT_FALSE(client.dead);
+  EXPECT_TRUE(server.closing());
+  EXPECT_FALSE(client.closing());
 }
 
 TEST_F(Features, HeldClientsAreTold) {
@@ -734,7 +734,7 @@ TEST_F(Features, HeldClientsAreTold) {
   EXPECT_EQ(last_error(notice, 'N').text,
             "no primary is available (no leader): the statement is queued for at most 20 s");
   pass(12s);
-  EXPECT_FALSE(client.dead);
+  EXPECT_FALSE(client.closing());
   pass(2s);
   EXPECT_EQ(last_error(take(client)).sqlstate, "08006");
 }
@@ -754,7 +754,7 @@ TEST_F(Features, OnlyTimeWithoutAPrimaryCountsAgainstTheHold) {
   for (int news = 0; news < 19; ++news) {
     core().set_route(Route::primary, {.open = false, .term = 0, .fresh_until = 0, .why = kSwitchover});
     pass(1s);
-    ASSERT_FALSE(queued.dead) << news;
+    ASSERT_FALSE(queued.closing()) << news;
   }
   take(queued);
   pass(2s);
@@ -773,7 +773,7 @@ TEST_F(Features, TimeoutsStartAfterAMajorUpgrade) {
   pass(59s);
   EXPECT_EQ(last_error(take(client), 'N').text, "PostgreSQL is being upgraded: the statement is queued");
   pass(19s);
-  EXPECT_FALSE(client.dead);
+  EXPECT_FALSE(client.closing());
   pass(3s);
   EXPECT_EQ(last_error(take(client)).sqlstate, "08006");
 }
@@ -812,11 +812,11 @@ TEST_F(Features, TheShorterOfTheTwoLimitsEndsTheHold) {
     pass(1s);
     EXPECT_EQ(take(client), "") << "told once";
     pass(2s);
-    EXPECT_EQ(client.dead, !row.text.empty());
+    EXPECT_EQ(client.closing(), !row.text.empty());
     const Said said = last_error(take(client));
     EXPECT_EQ(said.sqlstate, row.sqlstate);
     EXPECT_EQ(said.text, row.text);
-    if (!client.dead) core().client_gone(client);
+    if (!client.closing()) core().client_gone(client);
   }
 }
 
@@ -878,8 +878,8 @@ TEST_F(SessionInASwitchover, IsToldThatItEndsAndNothingOfItHasBegun) {
   begin();
   core().client_input(*client, query("select 1"));
   route(true, 1);
-  EXPECT_TRUE(client->dead);
-  EXPECT_TRUE(server->dead);
+  EXPECT_TRUE(client->closing());
+  EXPECT_TRUE(server->closing());
   EXPECT_EQ(take(*server).find("select"), std::string::npos);
   const Said said = last_error(take(*client));
   EXPECT_EQ(said.sqlstate, "57P01");
@@ -898,19 +898,18 @@ TEST_F(SessionInASwitchover, IsToldWhyItWaitsAndNotForEver) {
   const Said said = last_error(take(*client));
   EXPECT_EQ(said.sqlstate, "08006");
   EXPECT_EQ(said.text, "no primary is available: a switchover (failover_hold_timeout)");
-  EXPECT_FALSE(server->dead) << "it owes nothing";
+  EXPECT_FALSE(server->closing()) << "it owes nothing";
 }
 
 // The client's next write was mistaken for the repeated read, and rolled back.
 TEST_F(SessionInASwitchover, CancelingAWaitingRepetitionEndsIt) {
   begin();
-  client->session.repeated = true;
-  client->session.repeated_reads = 1;
+  client->recovery.set_repetition(true, 1);
   core().client_input(*client, query("select 1"));
   core().cancel(key_of(*client));
   EXPECT_EQ(last_error(take(*client)).sqlstate, "57014");
-  EXPECT_FALSE(client->session.repeated);
-  EXPECT_EQ(client->session.repeated_reads, 0U);
+  EXPECT_FALSE(client->recovery.repeats());
+  EXPECT_EQ(client->recovery.repeated_reads(), 0U);
 }
 
 TEST_F(SessionInASwitchover, MayLeaveOrChangeItsMind) {
@@ -924,8 +923,8 @@ TEST_F(SessionInASwitchover, MayLeaveOrChangeItsMind) {
   std::string bye;
   wire::append_terminate(bye);
   core().client_input(*client, bye);
-  EXPECT_TRUE(client->dead);
-  EXPECT_FALSE(server->dead);
+  EXPECT_TRUE(client->closing());
+  EXPECT_FALSE(server->closing());
 }
 
 TEST_F(Features, AtLoginLibpqMayGoOnToTheNextHost) {
@@ -946,16 +945,16 @@ TEST_F(Features, AServerCannotRestartScram) {
   std::string request;
   wire::append_authentication_sasl(request, mechanisms);
   core().server_input(server, request);
-  ASSERT_FALSE(server.dead);
+  ASSERT_FALSE(server.closing());
   core().server_input(server, request);
-  EXPECT_TRUE(server.dead);
+  EXPECT_TRUE(server.closing());
 }
 
 TEST_F(Features, AServerCannotReportParametersWithoutLimit) {
   login();
   std::string reports;
   for (int i = 0; i < 1000; ++i) reports += status("a", "b");
-  EXPECT_TRUE(answer("15.1", reports).dead);
+  EXPECT_TRUE(answer("15.1", reports).closing());
 }
 
 TEST(Ending, OfText) {

@@ -191,9 +191,9 @@ TEST(PoolLogin, a_startup_packet_leaves_one_set_of_parameters) {
   wire::append_startup(packet, 0, {{"user", "u"}, {"database", "db"}, {"application_name", big}, {"options", options}});
   const size_t before = rig.core().parameters().size();
   rig.input(peer, packet);
-  ASSERT_FALSE(client.dead);
+  ASSERT_FALSE(client.closing());
   EXPECT_EQ(rig.core().parameters().size(), before + 1);
-  EXPECT_EQ(client.session.startup->values[4], big);
+  EXPECT_EQ(client.startup->values[4], big);
   rig.end();
 }
 

@@ -1,5 +1,5 @@
 // Sets of session parameters, and the SET that turns one into another.
-#include "pool/session/parameters.h"
+#include "pool/connection/parameters.h"
 
 #include <gtest/gtest.h>
 

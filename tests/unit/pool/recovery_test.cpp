@@ -118,7 +118,7 @@ TEST(PoolRecovery, a_missing_boundary_or_status_leaves_the_outcome_unknown) {
 TEST(PoolRecovery, repeats_only_what_did_not_cause_the_crash) {
   for (const CrashReport report : {CrashReport::unavailable, CrashReport::named, CrashReport::not_named}) {
     Recovery recovery = recovery_of(Outcome::not_committed);
-    recovery.judge_crash(report);
+    recovery.note_crash_report(report);
     EXPECT_EQ(recovery.next_action(), report == CrashReport::not_named ? Action::repeat : Action::disconnect);
   }
 }

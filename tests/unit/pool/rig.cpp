@@ -223,7 +223,7 @@ void Rig::check() {
     EXPECT_EQ(here, pool->servers);
     EXPECT_EQ(static_cast<int>(pool->arriving.size()), pool->connecting);
     for (Client& client : pool->waiting)
-      EXPECT_TRUE(client.state == ClientState::waiting && client.server == nullptr && !client.dead);
+      EXPECT_TRUE(client.state == ClientState::waiting && client.server == nullptr && !client.closing());
     servers += here;
     for (const ServerList* list : {&pool->busy, &pool->arriving})
       servers -= static_cast<int>(std::ranges::count_if(*list, &Server::beyond_limits));

@@ -1,9 +1,9 @@
 // A pooler's part of max_connections, and the order in which pools get it.
-#include "pool/servers/server_limit.h"
+#include "pool/pools/server_limit.h"
 
 #include <gtest/gtest.h>
 
-#include "pool/connections.h"
+#include "pool/pools/connections.h"
 
 namespace pgdba::pool {
 namespace {

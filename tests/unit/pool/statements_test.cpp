@@ -3,8 +3,8 @@
 
 #include <gtest/gtest.h>
 
-#include "pool/relay/batch.h"
-#include "pool/relay/requests.h"
+#include "pool/connection/batch.h"
+#include "pool/connection/requests.h"
 
 namespace pgdba::pool {
 namespace {

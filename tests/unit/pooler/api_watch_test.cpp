@@ -1,4 +1,4 @@
-#include "pooler/api_watch.h"
+#include "pooler/cluster/api_watch.h"
 
 #include <fmt/format.h>
 #include <gtest/gtest.h>

@@ -1,4 +1,4 @@
-#include "pooler/arguments.h"
+#include "pooler/config/arguments.h"
 
 #include <gtest/gtest.h>
 

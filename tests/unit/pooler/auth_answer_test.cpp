@@ -1,5 +1,5 @@
 // What is made of a server's answer to auth_query.
-#include "pooler/auth_answer.h"
+#include "pooler/auth/auth_answer.h"
 
 #include <gtest/gtest.h>
 

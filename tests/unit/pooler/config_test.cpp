@@ -1,5 +1,5 @@
 // What the core gets of the settings.
-#include "pooler/config.h"
+#include "pooler/config/config.h"
 
 #include <gtest/gtest.h>
 

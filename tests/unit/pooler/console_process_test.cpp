@@ -11,12 +11,12 @@
 #include <thread>
 
 #include "net/resolver.h"
+#include "pooler/auth/directory.h"
+#include "pooler/auth/secrets.h"
 #include "pooler/console/console.h"
-#include "pooler/directory.h"
-#include "pooler/limits.h"
-#include "pooler/process_control.h"
-#include "pooler/secrets.h"
-#include "pooler/worker.h"
+#include "pooler/process/process_control.h"
+#include "pooler/workers/limits.h"
+#include "pooler/workers/worker.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"

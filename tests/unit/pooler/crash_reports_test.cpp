@@ -1,4 +1,4 @@
-#include "pooler/crash_reports.h"
+#include "pooler/cluster/crash_reports.h"
 
 #include <gtest/gtest.h>
 

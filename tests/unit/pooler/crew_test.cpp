@@ -1,5 +1,5 @@
 // When one thread does the rounds of all workers.
-#include "pooler/crew.h"
+#include "pooler/workers/crew.h"
 
 #include <gtest/gtest.h>
 

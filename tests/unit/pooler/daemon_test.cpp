@@ -1,4 +1,4 @@
-#include "pooler/daemon.h"
+#include "pooler/process/daemon.h"
 
 #include <array>
 #include <csignal>
@@ -10,7 +10,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "pooler/log_line.h"
+#include "pooler/workers/log_line.h"
 
 #include <arpa/inet.h>
 #include <netinet/in.h>

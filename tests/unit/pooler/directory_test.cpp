@@ -1,4 +1,4 @@
-#include "pooler/directory.h"
+#include "pooler/auth/directory.h"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // What the watch does to a real etcd of one member.
-#include "pooler/leader_watch.h"
+#include "pooler/cluster/leader_watch.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "pooler/limits.h"
+#include "pooler/workers/limits.h"
 
 #include <gtest/gtest.h>
 

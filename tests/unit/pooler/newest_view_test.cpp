@@ -1,4 +1,4 @@
-#include "pooler/newest_view.h"
+#include "pooler/cluster/newest_view.h"
 
 #include <gtest/gtest.h>
 

@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "pooler/peer_pools.h"
+#include "pooler/workers/peer_pools.h"
 
 namespace pgdba::pooler {
 namespace {

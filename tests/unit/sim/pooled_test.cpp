@@ -155,7 +155,7 @@ TEST(Session, LogsInAndAnswersWhatItIs) {
   stage.start(false, false);
   Caller caller(stage);
   EXPECT_EQ(caller.types(), "RSSSSKZ");
-  EXPECT_EQ(caller.query(std::string(pool::verify_question())), "TDCZ");
+  EXPECT_EQ(caller.query(std::string(pool::verify_sql())), "TDCZ");
   EXPECT_EQ(caller.row, "f");
 }
 
@@ -204,7 +204,7 @@ TEST(Session, TheGateAndAStandbyRefuse) {
   standby.start(true, false);
   Caller reader(standby);
   reader.query("SET application_name=E'c0';");
-  reader.query(std::string(pool::verify_question()));
+  reader.query(std::string(pool::verify_sql()));
   EXPECT_EQ(reader.row, "t");
   EXPECT_EQ(reader.query("INSERT c0-1"), "EZ");
   EXPECT_EQ(reader.sqlstate, "25006");

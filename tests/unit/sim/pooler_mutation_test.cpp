@@ -1,4 +1,4 @@
-// A simulator that cannot fail proves nothing: with one rule of pool/rules.h switched off, a seed of the poolers' directed schedule
+// A simulator that cannot fail proves nothing: with one rule of pool/connection/rules.h switched off, a seed of the poolers' directed schedule
 // must show a violation which the same seed does not show with the rule on.
 #include <gtest/gtest.h>
 
