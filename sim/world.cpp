@@ -340,6 +340,7 @@ void World::heal() {
   for (SlowWatch& slow : slow_watches_) slow = {};
   plan.lost_answer = plan.lost_request = plan.late_request = plan.job_failure = plan.misread = 0;
   plan.failing_bootstraps = 0;
+  plan.slot_keeps = std::max<size_t>(plan.slot_keeps, 300);  // with less, the WAL that a clone needs is gone before it has started
   for (const auto& each : nodes_) {
     each->disk_refuses = false;
     each->clock.go_on(events.now());
