@@ -23,13 +23,18 @@
 
 namespace pgdba::pooler {
 
-// The client waits only for a reset, or for a new server that saves one. What it sent before it hung up still runs, as on a direct connection.
-static bool awaits_clean_server(const Socket& socket) {
+// The client waits only for the pooler: for a reset, a new server that saves one, a session check or a catalog query. What it sent before it
+// hung up still runs, as on a direct connection.
+static bool awaits_only_pooler(const Socket& socket) {
   if (socket.conn == nullptr) return false;
   const auto& client = static_cast<const pool::Client&>(*socket.conn);
-  if (client.server != nullptr) return client.server->internal_query == pool::InternalQuery::handover || client.server->session.reset.holds_input();
+  const auto is_occupied = [](const pool::Server& server) {
+    using enum pool::InternalQuery;
+    return server.internal_query == handover || server.internal_query == session || server.internal_query == catalog || server.session.reset.holds_input();
+  };
+  if (client.server != nullptr) return is_occupied(*client.server);
   const auto is_in_use = [](const pool::Server& server) { return server.reservation.has_client(); };
-  return client.state == pool::ClientState::waiting && std::ranges::any_of(client.pool->idle, is_in_use);
+  return client.state == pool::ClientState::waiting && (std::ranges::any_of(client.pool->idle, is_in_use) || std::ranges::any_of(client.pool->busy, is_occupied));
 }
 
 namespace {
@@ -168,7 +173,7 @@ void Worker::on_event(Socket& socket, uint32_t events) {
   socket.readable = true;
   if (socket.wanted) {
     read(socket);
-  } else if (socket.hung_up && socket.kind == Kind::client && !awaits_clean_server(socket)) {
+  } else if (socket.hung_up && socket.kind == Kind::client && !awaits_only_pooler(socket)) {
     // It waits and has gone away: nobody is to wait for it. What a server said last is read first, when its client has room.
     gone(socket, "client unexpected eof");
   }
@@ -196,7 +201,7 @@ void Worker::read(Socket& socket) {
     deliver(socket, {buffer_.data(), got});
     if (socket.dead || socket.closing || all) return;
     if (!socket.wanted && socket.hung_up && socket.kind == Kind::client && static_cast<pool::Client&>(*socket.conn).server == nullptr &&
-        !awaits_clean_server(socket)) {
+        !awaits_only_pooler(socket)) {
       return gone(socket, "client unexpected eof");  // what it waits for is for nobody
     }
     if (!socket.wanted || socket.handshake) return;  // `readable` stays: it goes on where it stopped

@@ -3,6 +3,7 @@
 With session_tracking = text, the pooler does not analyze functions, so everything that run() does is hidden from it.
 """
 import contextlib
+import time
 
 import pytest
 
@@ -105,6 +106,20 @@ def test_frequent_login_checks_are_prepared(postgres, pooler):
                 Wire(made.port, "joe", "test")
         finally:
             postgres.sql("alter role joe login")
+
+
+def test_the_write_of_a_client_that_hangs_up_during_a_session_check_runs(postgres, pooler):
+    """It was dropped, although a direct connection runs it."""
+    with two(pooler()) as (a, b), Wire(postgres.port, "joe", "test") as blocker:
+        b.sql("truncate items")
+        a.sql("begin; select run('73656c656374')")  # dynamic SQL causes the complete check, which reads pg_depend
+        blocker.sql("begin; lock pg_depend")
+        a.sql("commit")
+        a.send(query("insert into items (note) values ('last')"))
+        a.close()
+        time.sleep(0.1)
+        blocker.sql("rollback")
+        wait_until("the write has run", 10, lambda: blocker.sql("select note from items") == [("last",)])
 
 
 def test_without_the_reset_it_does(pooler):
