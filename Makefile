@@ -90,7 +90,7 @@ long-%: ## One part of the targets long and check-all; the target long-status li
 check: ## The inner loop: development build, unit and golden tests, 500 simulator seeds
 	@$(RUN_SUITES) check
 
-check-all: ## Before a release: clang 16, ThreadSanitizer, Debian 13's compiler, real Patroni 4, all long tests
+check-all: ## Before a release: clang 22, ThreadSanitizer, Debian 13's libraries, real Patroni 4, all long tests
 	@$(RUN_SUITES) check-all
 
 peers: ## Black-box tests against Patroni 4.0.7 and others from a Debian 13 tree (about 1 GB, root)

@@ -1,3 +1,8 @@
+# The cross compiler can be one release older; see tools/toolchain.
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16 AND NOT CMAKE_CROSSCOMPILING)
+  message(FATAL_ERROR "pgdba needs GCC 16 or later, but ${CMAKE_CXX_COMPILER} is ${CMAKE_CXX_COMPILER_VERSION}. Run: tools/setup run")
+endif()
+
 # Warnings and hardening, the same for every target.
 add_compile_options(-Wall -Wextra -Wshadow -Wconversion -Wnon-virtual-dtor)
 option(PGDBA_WERROR "Warnings are errors" ON)
@@ -11,7 +16,7 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release" OR CMAKE_BUILD_TYPE STREQUAL "RelWithDebI
   add_compile_definitions(_FORTIFY_SOURCE=2)
 endif()
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
-  # g++ 12 reports these inside libstdc++ (strings whose size it does not know) and Boost (coroutine frames), without cause;
+  # g++ reports these inside libstdc++ (strings whose size it does not know) and Boost (coroutine frames), without cause;
   # clang and the sanitizers look for the same mistakes.
   add_compile_options(-Wno-maybe-uninitialized -Wno-restrict -Wno-dangling-pointer -Wno-mismatched-new-delete
     -Wno-array-bounds -Wno-stringop-overflow -Wno-stringop-overread)

@@ -1,8 +1,8 @@
 # Four fifths of the time to compile a file go into headers of libraries, so each kind of file has them compiled once: pure
 # folders, folders that await (Asio), and the tests of both. Headers of our own are never in it: a change would compile
 # everything anew. What a file needs it still includes by itself.
-set(PGDBA_STD_HEADERS <algorithm> <array> <charconv> <chrono> <cstdint> <cstdlib> <cstring> <deque> <filesystem> <functional> <map>
-  <memory> <optional> <ranges> <set> <string> <string_view> <utility> <variant> <vector> <fmt/format.h> <tl/expected.hpp>)
+set(PGDBA_STD_HEADERS <algorithm> <array> <charconv> <chrono> <cstdint> <cstdlib> <cstring> <deque> <expected> <filesystem> <functional>
+  <map> <memory> <optional> <ranges> <set> <string> <string_view> <utility> <variant> <vector> <fmt/format.h>)
 # Asio's own code is compiled once, in net/asio.cpp; whoever awaits a task must see the same choice.
 set(PGDBA_ASIO_CHOICE BOOST_ASIO_SEPARATE_COMPILATION BOOST_ASIO_NO_DEPRECATED)
 if(CMAKE_CXX_COMPILER_ID MATCHES "Clang")
@@ -15,16 +15,13 @@ set(PGDBA_TEST_OPTIONS -O0 -U_FORTIFY_SOURCE)
 file(WRITE ${PROJECT_BINARY_DIR}/precompiled.cpp "")
 
 # pgdba_precompiled(TARGET pure|awaits|pure_test|awaits_test [OPTIMIZATION]). The headers are compiled in a target of their own with as few
-# definitions as possible: g++ uses them only where all of those are defined as well. From version 13, the optimization level must match too.
+# definitions as possible: g++ uses them only where all of those are defined as well, and the optimization level is the same.
 function(pgdba_precompiled target kind)
-  set(level "")
-  if(CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 13)
-    set(level ${ARGN})
-  endif()
+  set(level ${ARGN})
   set(owner pgdba_headers_${kind}${level})
   if(NOT TARGET ${owner})
     add_library(${owner} OBJECT ${PROJECT_BINARY_DIR}/precompiled.cpp)
-    target_link_libraries(${owner} PRIVATE pgdba_fmt tl::expected)
+    target_link_libraries(${owner} PRIVATE pgdba_fmt)
     target_compile_options(${owner} PRIVATE ${level})
     set(headers ${PGDBA_STD_HEADERS})
     if(kind MATCHES "awaits")

@@ -1,4 +1,4 @@
-// The static libstdc++ of Debian 12 refers to arc4random(), which glibc has only from version 2.36.
+// A static libstdc++ that was built on Debian 12 refers to arc4random(), which glibc has only from version 2.36.
 #include <sys/random.h>
 
 #include <cerrno>

@@ -13,8 +13,6 @@ template <class... F>
 struct Overloaded : F... {
   using F::operator()...;
 };
-template <class... F>
-Overloaded(F...) -> Overloaded<F...>;  // clang 16 needs it
 
 constexpr ha::Lane kLocal = ha::Lane::local;
 

@@ -9,7 +9,7 @@ TOOLS = pathlib.Path(__file__).resolve().parent.parent / "tools"
 FILES = {
     "CMakePresets.json": """{"version": 3, "configurePresets": [{"name": "release", "generator": "Ninja", "binaryDir": "build/release"}],
                              "buildPresets": [{"name": "release", "configurePreset": "release"}]}""",
-    "CMakeLists.txt": """cmake_minimum_required(VERSION 3.25)
+    "CMakeLists.txt": """cmake_minimum_required(VERSION 4.4)
                          project(slow NONE)
                          add_custom_command(OUTPUT bin/pgdba COMMAND sh ${CMAKE_SOURCE_DIR}/link)
                          add_custom_target(pgdba DEPENDS ${CMAKE_BINARY_DIR}/bin/pgdba)""",

@@ -2,4 +2,4 @@
 from runner.plugin import pytest_addoption, pytest_collection_modifyitems, pytest_configure  # noqa: F401
 
 # These are programs that CTest runs (tests/CMakeLists.txt).
-collect_ignore = ["coroutine_traps_test.py", "includes_test.py", "names_test.py", "states_test.py"]
+collect_ignore = ["includes_test.py", "names_test.py", "states_test.py"]

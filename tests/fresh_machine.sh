@@ -24,6 +24,12 @@ rm -rf "$tree/etc/postgresql-common"
 packages() { chroot "$tree" dpkg-query -W -f '${Package} ${Version} ${db:Status-Abbrev}\n'; }
 processes() { for root in /proc/[0-9]*/root; do [ "$(readlink "$root" 2>/dev/null)" = "$tree" ] && echo "$root"; done || true; }
 
+echo "== no compiler"
+if inside -- tools/setup run > "$scratch/out" 2>&1; then status=0; else status=$?; fi
+check "ends with 1" test "$status" -eq 1
+check "names the command that installs it" grep -q 'sudo tools/toolchain /usr/local' "$scratch/out"
+tools/toolchain "$tree/usr/local"
+
 echo "== an ordinary user without sudo"
 packages > "$scratch/before"
 if inside --user nobody -- tools/setup run > "$scratch/out" 2>&1; then status=0; else status=$?; fi

@@ -68,6 +68,11 @@ jobs:
             DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends ca-certificates make netbase
             # Git requires that root owns the clone.
             cp -a --no-preserve=ownership /checkout /pgdba
+            /pgdba/tools/toolchain /usr/local
+            # Development and sanitizer builds load the shared libraries of GCC 16.
+            cp -P /usr/local/lib/pgdba-toolchain/lib/lib{stdc++,gcc_s,asan,ubsan,tsan}.so.* /usr/local/lib/ && ldconfig
+            micromamba create --yes --prefix /opt/node --override-channels --channel conda-forge nodejs=26
+            ln -s /opt/node/bin/{node,npm} /usr/local/bin/
           '
 
       - name: make ${{ inputs.target }}

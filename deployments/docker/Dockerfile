@@ -6,9 +6,10 @@
 ARG BASE_IMAGE=debian:trixie-slim
 ARG PGDBA_BINARY=compiled
 
-FROM ${BASE_IMAGE} AS compiled
-RUN apt-get update && apt-get install -y --no-install-recommends g++ cmake ninja-build make libboost-json-dev libssl-dev \
-      libutf8proc-dev libpq-dev libyaml-cpp-dev libcli11-dev libfmt-dev libspdlog-dev libexpected-dev libabsl-dev libldap-dev \
+FROM gcc:16-trixie AS compiled
+RUN echo 'deb http://deb.debian.org/debian trixie-backports main' > /etc/apt/sources.list.d/backports.list \
+ && apt-get update && apt-get install -y --no-install-recommends cmake/trixie-backports ninja-build libboost-json-dev libssl-dev \
+      libutf8proc-dev libpq-dev libyaml-cpp-dev libcli11-dev libfmt-dev libspdlog-dev libabsl-dev libldap-dev \
  && rm -rf /var/lib/apt/lists/*
 COPY CMakeLists.txt CMakePresets.json /src/
 COPY cmake /src/cmake
@@ -27,12 +28,10 @@ FROM ${BASE_IMAGE}
 ARG PG_MAJOR=17
 # A second version, for `pgdba cluster upgrade`.
 ARG PG_NEXT=
-# What the program links; another BASE_IMAGE has other names.
-ARG LIBRARIES="libboost-json1.83.0 libfmt10 libspdlog1.15 libyaml-cpp0.8 libutf8proc3 libpq5"
 # No cluster of Debian's; the compiler behind PostgreSQL's JIT would be half of the image, and JIT is off without it.
 RUN groupadd -r -g 999 postgres && useradd -r -u 999 -g postgres -d /var/lib/postgresql -s /bin/bash postgres \
  && mkdir -p /etc/postgresql-common && echo 'create_main_cluster = false' > /etc/postgresql-common/createcluster.conf \
- && apt-get update && apt-get install -y --no-install-recommends tini $LIBRARIES postgresql-common \
+ && apt-get update && apt-get install -y --no-install-recommends tini libpq5 postgresql-common \
  && if [ "$(apt-cache policy postgresql-$PG_MAJOR | sed -n 's/.*Candidate: //p')" = "" ] || [ -n "$PG_NEXT" ]; then \
       apt-get install -y --no-install-recommends ca-certificates && /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y; fi \
  && apt-get install -y --no-install-recommends postgresql-$PG_MAJOR ${PG_NEXT:+postgresql-$PG_NEXT} pgbackrest ca-certificates \

@@ -94,7 +94,7 @@ Agent::~Agent() = default;
 Result<void> Agent::prepare() {
   // A newer pgdba has run here: before anything is touched.
   auto record = read_cluster_record(local_.settings().layout);
-  if (!record && record.error().code == Errc::conflict) return tl::unexpected(std::move(record.error()));
+  if (!record && record.error().code == Errc::conflict) return std::unexpected(std::move(record.error()));
   if (!record) log::error(kLog, "could not read the cluster record, so it will be rewritten: {}", record.error().text);
   ui::load_film(local_.settings().layout, film_);
   load_passwords();

@@ -65,7 +65,7 @@ constexpr const char* kIdentErrors = R"(UNION ALL SELECT 'pg_ident.conf line ' |
 constexpr int kFirstVersionWithIdentView = 15;
 
 // A check that could not run has not passed.
-tl::unexpected<Error> unconfirmed(const Error& error) {
+std::unexpected<Error> unconfirmed(const Error& error) {
   return fail(error.code == Errc::timeout ? Errc::timeout : Errc::unavailable,
               "the settings may have been loaded, but could not be checked: " + error.text);
 }
@@ -124,7 +124,7 @@ void warn_of_discarded_changes(const FileSnapshot& before, const FileSnapshot& a
 Task<Result<net::Rows>> query_file_errors(net::Loop& loop, pg::Server& server, BootTime deadline) {
   net::PgConnection connection(loop);
   const auto connected = co_await server.connect(connection, server.local_target("pgdba_reload"), deadline);
-  if (!connected) co_return tl::unexpected(connected.error());
+  if (!connected) co_return std::unexpected(connected.error());
   const std::string query = fmt::format(fmt::runtime(kFileErrorsQuery),
                                         server.install().major() >= kFirstVersionWithIdentView ? kIdentErrors : "");
   co_return co_await connection.query(query, {}, deadline);
@@ -253,10 +253,10 @@ Task<Result<bool>> Agent::await_reload(std::vector<std::string>& warnings, BootT
     const std::string message = rendering_message_;
     if (rendered && !message.empty()) co_return skipped(message);
     const auto files = co_await check_postgres_files(loop_, local_, settings_check_, deadline);
-    if (!files && files.error().code == Errc::invalid) co_return tl::unexpected(files.error());
+    if (!files && files.error().code == Errc::invalid) co_return std::unexpected(files.error());
     if (rendered) {
       if (!files && files.error().code == Errc::timeout) continue;
-      if (!files) co_return tl::unexpected(files.error());
+      if (!files) co_return std::unexpected(files.error());
       std::ranges::copy(*files, std::back_inserter(warnings));
       co_return true;
     }

@@ -57,7 +57,7 @@ Task<Result<void>> Agent::serve() {
   server_ = std::make_unique<net::HttpServer>(loop_, std::move(options), std::move(handler));
   const conf::Address& at = settings_.restapi.listen;
   auto listening = co_await server_->listen(at.host, at.port, loop_.after(10s));
-  if (!listening) co_return tl::unexpected(std::move(listening.error()).context("restapi.listen"));
+  if (!listening) co_return std::unexpected(std::move(listening.error()).context("restapi.listen"));
   log::info("agent", "REST API listens on {}", conf::format_address(at));
   co_return Result<void>();
 }

@@ -59,7 +59,7 @@ Result<void> Agent::reload() {
   if (!reading) {
     log::error(kReloadLog, "could not reload the settings; the previous settings remain in effect: {}",
                reading.error().text);
-    return tl::unexpected(reading.error());
+    return std::unexpected(reading.error());
   }
   conf::AgentSettings* settings = &reading->settings;
   last_reload_ = {};

@@ -76,7 +76,7 @@ net::ProcessSpec BackupJobs::command(const wire::JsonValue& order, const wire::J
 
 Result<std::shared_ptr<BackupJob>> BackupJobs::start(const wire::JsonValue& order, const wire::JsonValue& plan) {
   auto process = net::Process::start(loop_, command(order, plan));
-  if (!process) return tl::unexpected(process.error());
+  if (!process) return std::unexpected(process.error());
   return std::make_shared<BackupJob>(BackupJob{order.text("job"), loop_.now(), std::move(*process)});
 }
 

@@ -65,9 +65,9 @@ std::unique_lock<std::mutex> lock_cluster_record() {
 Result<std::optional<model::ClusterRecord>> read_cluster_record(const pg::Layout& layout) {
   auto text = os::read_data_file(path_of(layout));
   if (!text && text.error().code == Errc::not_found) return std::nullopt;
-  if (!text) return tl::unexpected(std::move(text.error()));
+  if (!text) return std::unexpected(std::move(text.error()));
   auto record = wire::parse_cluster_record(*text);
-  if (!record) return tl::unexpected(std::move(record.error()).context(path_of(layout)));
+  if (!record) return std::unexpected(std::move(record.error()).context(path_of(layout)));
   return std::optional(std::move(*record));
 }
 
@@ -133,7 +133,7 @@ Result<bool> record_scope(const pg::Layout& layout, const RecordedScope& scope, 
   }
   // While the server is stopped, a clone may need the directory to stay empty.
   if (!pg::living_postmaster(layout)) return false;
-  return os::write_if_different(pg::scope_file(layout), with_scope({}, scope)).map([](bool) { return true; });
+  return os::write_if_different(pg::scope_file(layout), with_scope({}, scope)).transform([](bool) { return true; });
 }
 
 }  // namespace pgdba::agent

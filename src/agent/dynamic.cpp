@@ -80,7 +80,7 @@ Task<Result<std::vector<std::string>>> remove_invalid_parameters(net::Loop& loop
     Parameters all = *group.first;
     all.insert(group.second->begin(), group.second->end());
     auto checked = co_await pg::check_parameters(loop, local.install(), local.settings().layout.run_dir, std::move(all), deadline);
-    if (!checked) co_return tl::unexpected(checked.error());
+    if (!checked) co_return std::unexpected(checked.error());
     const auto invalid = [&](const auto& setting) { return !checked->good.contains(setting.first); };
     std::erase_if(*group.first, invalid);
     std::erase_if(*group.second, invalid);
@@ -277,7 +277,7 @@ Task<void> Dynamic::keep_copy() {
   if (local_.reading().data != model::DataDir::present || json_.empty()) co_return;
   if (json_ == copied_ && !local_.reading().answers) co_return;  // a clone or rewind replaces the copy
   const std::string path = local_.settings().layout.in_data(kCopy);
-  std::function<Result<void>()> write = [path, json = json_] { return os::write_if_different(path, json).map([](bool) {}); };
+  std::function<Result<void>()> write = [path, json = json_] { return os::write_if_different(path, json).transform([](bool) {}); };
   const std::string writing = json_;
   auto written = co_await loop_.offload<Result<void>>(std::move(write));
   if (written) copied_ = writing;

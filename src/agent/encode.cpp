@@ -97,7 +97,7 @@ Result<dcs::Txn> encode(const ha::Txn& txn, std::string_view prefix, std::string
     } else {
       text = fail(Errc::bug, "the bootstrap configuration can only be written to the config key");
     }
-    if (!text) return tl::unexpected(std::move(text.error()).context("while writing " + relative_key(write.key)));
+    if (!text) return std::unexpected(std::move(text.error()).context("while writing " + relative_key(write.key)));
     out.then_ops.push_back(dcs::Op::put(path(prefix, write.key), std::move(*text), write.lease));
   }
   for (const model::Key& key : txn.deletes) out.then_ops.push_back(dcs::Op::remove(path(prefix, key)));

@@ -101,7 +101,7 @@ JsonValue login_of_connection(PGconn* connection) {
 // The lines of pg_hba.conf or pg_ident.conf, without comment lines and with continuations joined.
 Result<JsonValue> read_rule_lines(const std::string& path, const std::string& data_dir) {
   const auto text = os::read_file(path);
-  if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
+  if (!text && text.error().code != Errc::not_found) return std::unexpected(text.error());
   JsonValue lines;
   std::string line;
   for (const std::string& part : split(text.value_or("") + "\n", '\n')) {
@@ -140,7 +140,7 @@ Result<void> describe_source_files(const JsonValue& values, ConfigDraft& draft) 
   if (config.parent_path() != data_dir) draft.postgresql.set("config_dir", config.parent_path().string());
   const auto hba = read_rule_lines(values.text("hba_file"), data_dir),
              ident = read_rule_lines(values.text("ident_file"), data_dir);
-  if (!hba || !ident) return tl::unexpected((hba ? ident : hba).error());
+  if (!hba || !ident) return std::unexpected((hba ? ident : hba).error());
   draft.pg_hba = *hba;
   if (!ident->is_null()) draft.postgresql.set("pg_ident", *ident);
   return {};
@@ -230,13 +230,13 @@ Result<void> write_generated_config(const std::string& file, const ConfigDraft& 
 
 Result<void> generate_config(const std::string& file, const std::string& dsn) {
   const auto connection = connect_to_source(dsn);
-  if (!connection) return tl::unexpected(connection.error());
+  if (!connection) return std::unexpected(connection.error());
   const std::unique_ptr<PGresult, decltype(&PQclear)> rows(PQexec(connection->get(), kSourceSettingsQuery), PQclear);
   if (PQresultStatus(rows.get()) != PGRES_TUPLES_OK)
     return fail(Errc::unavailable,
                 fmt::format("could not read pg_settings: {}", trim(PQerrorMessage(connection->get()))));
   const auto source = wire::parse_json_value(PQgetvalue(rows.get(), 0, 0));
-  if (!source) return tl::unexpected(source.error());
+  if (!source) return std::unexpected(source.error());
   if (!source->boolean("superuser"))
     return fail(Errc::denied,
                 fmt::format("{} is not a superuser; specify one with --dsn user=NAME", PQuser(connection->get())));

@@ -57,7 +57,7 @@ Result<void> LocalPg::prepare() {
   }
   if (auto prepared = server_.prepare(); !prepared) return prepared;
   auto adopted = client_.adopt();
-  if (!adopted) return tl::unexpected(std::move(adopted.error()).context("while looking for a guardian"));
+  if (!adopted) return std::unexpected(std::move(adopted.error()).context("while looking for a guardian"));
   if (*adopted) log::info(kPostgresLog, "adopted the guardian of an earlier agent pid={}", client_.status().guardian_pid);
   note_failed_bootstrap();
   auto record = pg::read_freeze_record(server_.settings().layout);
@@ -121,7 +121,7 @@ void LocalPg::judge_newcomer() {
 
 Task<Result<bool>> LocalPg::attend() {
   auto lacks = co_await pg::attend(server_, loop_.after(kQuick));
-  if (!lacks) co_return tl::unexpected(std::move(lacks.error()));
+  if (!lacks) co_return std::unexpected(std::move(lacks.error()));
   for (const std::string& what : lacks->lacks) log::warning(kPostgresLog, "{}", what);
   waits_for_restart_ = std::move(lacks->waits);
   co_return true;
@@ -219,11 +219,11 @@ Task<Result<ha::UpstreamHistory>> LocalPg::fetch_history(std::string from, std::
   auto answer = co_await pg::fetch_history(server_, conn_url, deadline, unmarked_timelines_[conn_url]);
   const bool unmarked = answer && answer->marks.empty() && history.from == model::kRemotePrimary;
   unmarked_timelines_[conn_url] = unmarked ? answer->timeline : 0;
-  if (!answer) co_return tl::unexpected(std::move(answer.error()));
+  if (!answer) co_return std::unexpected(std::move(answer.error()));
   if (next != Lsn{}) {
     auto removed = co_await pg::has_removed(server_, conn_url, next, deadline);
     // A remote primary may admit only replication connections.
-    if (!removed && history.from != model::kRemotePrimary) co_return tl::unexpected(std::move(removed.error()));
+    if (!removed && history.from != model::kRemotePrimary) co_return std::unexpected(std::move(removed.error()));
     history.next = next;
     history.removed = removed.value_or(false);
   }
@@ -285,7 +285,7 @@ Task<ha::Completion> LocalPg::render_again() {
 namespace {
 
 Result<bool> as_bool(Result<void> result) {
-  if (!result) return tl::unexpected(std::move(result.error()));
+  if (!result) return std::unexpected(std::move(result.error()));
   return true;
 }
 
@@ -301,7 +301,7 @@ Task<Result<bool>> LocalPg::create_users() {
   const bool after_initdb = first == pg::FirstData::initdb || first == pg::FirstData::old_initdb;
   auto created = co_await pg::create_users(server_, after_initdb, loop_.after(kSlow));
   if (!created) note_failed_bootstrap();
-  if (!created) co_return tl::unexpected(std::move(created.error()));
+  if (!created) co_return std::unexpected(std::move(created.error()));
   std::function<Result<void>()> done = [layout] { return pg::clear_first_data(layout); };
   co_return co_await durably(std::move(done));
 }
@@ -314,14 +314,14 @@ Task<Result<bool>> LocalPg::init_db() {
       std::function<Result<void>()> mark = [layout = server_.settings().layout, why = made.error().text] { return pg::mark_failed_bootstrap(layout, why); };
       if (co_await durably(std::move(mark))) note_failed_bootstrap();
     }
-    co_return tl::unexpected(std::move(made.error()));
+    co_return std::unexpected(std::move(made.error()));
   }
   std::function<Result<void>()> finish = [layout = server_.settings().layout, lines = bootstrap_hba_]() -> Result<void> {
     // pg/ keeps what initdb wrote there only when no pg_hba is configured, which is Patroni's condition for these lines.
     const std::string base = layout.in_data("pg_hba.base.conf");
     if (!lines.empty() && os::target_exists(base)) {
       auto text = os::read_data_file(base);
-      if (!text) return tl::unexpected(std::move(text.error()));
+      if (!text) return std::unexpected(std::move(text.error()));
       for (const std::string& line : lines) *text += line + "\n";
       if (auto written = os::write_durably(base, *text); !written) return written;
     }
@@ -344,7 +344,7 @@ Task<Result<void>> LocalPg::tend_logical_slots(ha::TendLogicalSlots wanted) {
 
 Task<Result<bool>> LocalPg::apply(ha::ApplyConfig wanted) {
   auto applied = co_await server_.apply(wanted.config, loop_.after(kQuick));
-  if (!applied) co_return tl::unexpected(std::move(applied.error()));
+  if (!applied) co_return std::unexpected(std::move(applied.error()));
   for (const std::string& warning : applied->warnings) {
     if (std::find(warned_.begin(), warned_.end(), warning) == warned_.end()) log::warning(kPostgresLog, "{}", warning);
   }
@@ -451,7 +451,7 @@ Task<Result<bool>> LocalPg::perform(ha::Body body) {
   }
   if (const auto* a = std::get_if<ha::CheckArchiveEnd>(&body)) {
     const auto file = co_await pg::find_unreplayed_wal(server_, a->replayed, observer_.wal_segment_size());
-    if (!file) co_return tl::unexpected(file.error());
+    if (!file) co_return std::unexpected(file.error());
     if (file->empty()) co_return true;
     co_return fail(Errc::invalid, "the archive contains " + *file + ", which was not replayed");
   }

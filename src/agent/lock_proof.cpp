@@ -30,16 +30,16 @@ Task<Result<LockProof>> prove_lock(dcs::Store& store, std::string prefix, ha::Pr
     out.wrote = out.succeeded;
     co_return out;
   }
-  if (!store.no_space()) co_return tl::unexpected(std::move(answer.error()));
+  if (!store.no_space()) co_return std::unexpected(std::move(answer.error()));
 
   txn.then_ops.clear();
   txn.then_ops.push_back(dcs::Op::remove(prefix + "pgdba/none"));
   answer = co_await store.txn(std::move(txn), deadline);
   if (answer) co_return read_answer(*answer);
-  if (!store.no_space()) co_return tl::unexpected(std::move(answer.error()));
+  if (!store.no_space()) co_return std::unexpected(std::move(answer.error()));
 
   auto range = co_await store.range_prefix(leader, dcs::Read::linearizable, deadline);
-  if (!range) co_return tl::unexpected(std::move(range.error()));
+  if (!range) co_return std::unexpected(std::move(range.error()));
   const auto found = std::ranges::find(range->kvs, leader, &dcs::KeyValue::key);
   LockProof out;
   out.header = range->header;

@@ -74,7 +74,7 @@ Task<Result<void>> LoginChecks::log_in(Role role, std::string conn_url) {
   auto open = co_await db.connect(std::move(target), deadline);
   if (!open || role.purpose != RolePurpose::pooler) co_return open;
   auto found = co_await db.query("SELECT FROM pgdba.user_lookup('')", {}, deadline);
-  if (!found) co_return tl::unexpected(found.error());
+  if (!found) co_return std::unexpected(found.error());
   co_return Result<void>{};
 }
 

@@ -191,12 +191,12 @@ int run(const std::string& file, conf::AgentSettings settings, std::vector<std::
   }
   agent.set_reload([file, environment, logs = log_settings]() mutable -> Result<conf::SettingsReading> {
     auto reading = read_settings(file, environment);
-    if (!reading) return tl::unexpected(std::move(reading.error()));
+    if (!reading) return std::unexpected(std::move(reading.error()));
     if (!reading->ok()) return fail(Errc::invalid, fmt::format("{}", fmt::join(reading->errors, "; ")));
     for (const std::string& warning : reading->warnings) log::warning("config", "{}", warning);
     if (!pg::usable_passfile(reading->settings.postgresql.pgpass)) reading->settings.postgresql.pgpass.clear();  // as at the start
     if (reading->settings.log != logs) {
-      if (auto logging = log::init(log_options(reading->settings.log)); !logging) return tl::unexpected(std::move(logging.error()));
+      if (auto logging = log::init(log_options(reading->settings.log)); !logging) return std::unexpected(std::move(logging.error()));
       logs = reading->settings.log;
     }
     return reading;

@@ -41,14 +41,14 @@ std::string scope_label(const RecordedScope& scope, const RecordedScope& other) 
 Result<model::ClusterView> read_scope_keys(const ConfiguredMember& member, const RecordedScope& scope) {
   net::Loop loop;
   const auto store = dcs::make_etcd_store(loop, member.etcd);
-  if (!store) return tl::unexpected(store.error());
+  if (!store) return std::unexpected(store.error());
   for (const BootTime limit = loop.after(15s);; std::this_thread::sleep_for(200ms)) {
     const BootTime deadline = loop.after(3s);
     auto range =
         net::run_blocking(loop, (*store)->range_prefix(scope.prefix(), dcs::Read::linearizable, deadline), deadline);
     if (range) return wire::build_cluster_view(scope.prefix(), range->kvs, {});
     if (range.error().code == Errc::denied || loop.now() >= limit)
-      return tl::unexpected(std::move(range.error()).context(fmt::format("could not read {} in etcd", scope.prefix())));
+      return std::unexpected(std::move(range.error()).context(fmt::format("could not read {} in etcd", scope.prefix())));
   }
 }
 
@@ -107,7 +107,7 @@ Result<void> check_standby_copy(const ConfiguredMember& member, const RecordedSc
   const RecordedScope own = RecordedScope::of(member.settings);
   if (auto unused = pg::check_unused(member.layout, former.data_dir); !unused) return unused;
   const auto keys = read_scope_keys(member, own);
-  if (!keys) return tl::unexpected(keys.error());
+  if (!keys) return std::unexpected(keys.error());
   if (keys->config && !keys->config->value.standby_cluster)
     return fail(Errc::conflict, fmt::format("that cluster exists and is not a standby cluster; to join it with this "
                                             "data, run: {} --separate",
@@ -115,7 +115,7 @@ Result<void> check_standby_copy(const ConfiguredMember& member, const RecordedSc
   if (keys->initialize && !keys->initialize->value.empty() && keys->initialize->value != system_id_of(member.layout))
     return fail(Errc::conflict, "that cluster is a different database system; choose another scope");
   const auto original = read_former_keys(member, former);
-  if (!original) return tl::unexpected(original.error());
+  if (!original) return std::unexpected(original.error());
   if (standby.application_name.empty() && has_synchronous_namesake(member, former, *original))
     return fail(Errc::conflict,
                 fmt::format("the primary would count this server as its synchronous standby {}; change name, or set "
@@ -165,15 +165,15 @@ std::string how_to_retire(const model::ClusterView& keys, const RecordedScope& s
 Result<bool> check_new_scope(const ConfiguredMember& member, const RecordedScope& former) {
   const RecordedScope own = RecordedScope::of(member.settings);
   const auto original = read_former_keys(member, former);
-  if (!original) return tl::unexpected(original.error());
+  if (!original) return std::unexpected(original.error());
   if (const std::string name = listed_member(*original, former, own); !name.empty())
     return fail(Errc::conflict,
                 fmt::format("{} still lists {} as its member {}. If the scope is mistyped, correct it. A copy needs "
                             "its own postgresql.connect_address{}",
                             scope_label(former, own), own.address, name, how_to_retire(*original, former)));
-  if (auto good = check_local_archive_settings(member); !good) return tl::unexpected(good.error());
+  if (auto good = check_local_archive_settings(member); !good) return std::unexpected(good.error());
   const auto keys = read_scope_keys(member, own);
-  if (!keys) return tl::unexpected(keys.error());
+  if (!keys) return std::unexpected(keys.error());
   if (!keys->initialize && !keys->config && !keys->leader && keys->data.empty()) return false;
   if (keys->leader && keys->initialize && keys->initialize->value == system_id_of(member.layout)) return true;
   return fail(
@@ -204,7 +204,7 @@ std::string separation_plan(const ConfiguredMember& member, const RecordedScope&
 
 // A service manager may be restarting an agent that refuses this data.
 Result<DataDirLock> lock_for_separation(const pg::Layout& layout) {
-  if (auto made = pg::prepare(layout); !made) return tl::unexpected(made.error());
+  if (auto made = pg::prepare(layout); !made) return std::unexpected(made.error());
   for (int attempt = 0;; ++attempt, std::this_thread::sleep_for(100ms)) {
     auto lock = DataDirLock::take(layout.state_dir);
     if (lock || attempt == 30) return lock;
@@ -239,7 +239,7 @@ Result<void> admit_data_directory(const ConfiguredMember& member) {
   auto done = check_standby_copy(member, *former, *initial->config.standby_cluster)
                   .and_then([&] { return pg::forget_cluster(member.layout); })
                   .and_then([&] { return pg::prepare(member.layout); });
-  if (!done) return tl::unexpected(std::move(done.error()).context(mismatch));
+  if (!done) return std::unexpected(std::move(done.error()).context(mismatch));
   fmt::print(stderr, "pgdba agent: {}; starting it as a member of a standby cluster\n", mismatch);
   return {};
 }

@@ -57,7 +57,7 @@ void Peers::set_credentials(const conf::AgentSettings& settings) {
 
 Task<Result<net::Response>> Peers::get(std::string api_url, std::string path, BootTime deadline) {
   auto url = net::parse_url(api_url);
-  if (!url) co_return tl::unexpected(std::move(url.error()));
+  if (!url) co_return std::unexpected(std::move(url.error()));
   url->target = std::move(path);
   net::Request request;
   if (!authorization_.empty()) request.headers.emplace_back("Authorization", authorization_);
@@ -67,13 +67,13 @@ Task<Result<net::Response>> Peers::get(std::string api_url, std::string path, Bo
 
 Task<Result<wire::NodeStatus>> Peers::status(std::string api_url, BootTime deadline) {
   auto response = co_await get(std::move(api_url), "/patroni", deadline);
-  if (!response) co_return tl::unexpected(std::move(response.error()));
+  if (!response) co_return std::unexpected(std::move(response.error()));
   co_return wire::parse_status_answer(response->body);
 }
 
 Task<Result<net::Response>> Peers::pass_on(std::string api_url, net::Request request, BootTime deadline) {
   auto url = net::parse_url(api_url);
-  if (!url) co_return tl::unexpected(std::move(url.error()));
+  if (!url) co_return std::unexpected(std::move(url.error()));
   url->target = request.target;
   co_return co_await client_.request(std::move(*url), std::move(request), deadline);
 }
@@ -85,7 +85,7 @@ Task<bool> Peers::alive(std::string api_url, BootTime deadline) {
 
 Task<Result<bool>> Peers::send_heartbeat(ha::SendHeartbeat action) {
   auto url = net::parse_url(action.api_url);
-  if (!url) co_return tl::unexpected(std::move(url.error()));
+  if (!url) co_return std::unexpected(std::move(url.error()));
   url->target = kHeartbeatPath;
   net::Request request;
   request.method = "POST";
@@ -106,7 +106,7 @@ Task<Result<Lsn>> Peers::request_consent(ha::RequestConsent action) {
   request.body = wire::format_consent_request(action.request);
   if (!authorization_.empty()) request.headers.emplace_back("Authorization", authorization_);
   auto response = co_await heartbeats_.request(std::move(*url), std::move(request), loop_.after(model::kFailsafeRequestTimeout));
-  if (!response) co_return tl::unexpected(std::move(response.error()));
+  if (!response) co_return std::unexpected(std::move(response.error()));
   if (response->status != 200 || response->body != wire::kConsentAccepted) {
     const std::string text = response->body.starts_with('<') ? "" : " " + response->body.substr(0, 200);
     co_return fail(Errc::denied, "HTTP status " + std::to_string(response->status) + text);

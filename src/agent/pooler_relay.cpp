@@ -72,7 +72,7 @@ Task<Result<wire::JsonValue>> PoolerRelay::update(std::string operation, std::st
                                                   const wire::JsonValue& request) {
   const BootTime deadline = loop_.after(1s);
   const auto range = co_await store_.range_prefix(key, dcs::Read::linearizable, deadline);
-  if (!range) co_return tl::unexpected(range.error());
+  if (!range) co_return std::unexpected(range.error());
   dcs::KeyValue stored;
   stored.key = key;
   if (!range->kvs.empty() && range->kvs.front().key == key) stored = range->kvs.front();
@@ -80,11 +80,11 @@ Task<Result<wire::JsonValue>> PoolerRelay::update(std::string operation, std::st
   bool registered = false;
   if (stored.lease != 0 && operation == "renew") {
     const auto alive = co_await store_.lease_keepalive(stored.lease, deadline);
-    if (!alive) co_return tl::unexpected(alive.error());
+    if (!alive) co_return std::unexpected(alive.error());
     registered = alive->ttl.count() > 0;
   } else if (stored.lease != 0) {
     const auto revoked = co_await store_.lease_revoke(stored.lease, deadline);
-    if (!revoked) co_return tl::unexpected(revoked.error());
+    if (!revoked) co_return std::unexpected(revoked.error());
   }
   co_return wire::JsonValue().set("registered", registered);
 }
@@ -93,7 +93,7 @@ Task<Result<wire::JsonValue>> PoolerRelay::update(std::string operation, std::st
 Task<Result<wire::JsonValue>> PoolerRelay::write(const dcs::KeyValue& stored, const wire::JsonValue& request,
                                                  BootTime deadline) {
   const std::string value = request.text("value");
-  if (const auto record = wire::parse_pooler(value); !record) co_return tl::unexpected(record.error());
+  if (const auto record = wire::parse_pooler(value); !record) co_return std::unexpected(record.error());
   wire::JsonValue out;
   out.set("written", false).set("revision", stored.mod);
   if (request.integer("revision") != stored.mod) co_return out;
@@ -102,14 +102,14 @@ Task<Result<wire::JsonValue>> PoolerRelay::write(const dcs::KeyValue& stored, co
     const auto& config = watch_.view()->config;
     const Duration ttl = config ? std::max<Duration>(config->value.timings.ttl, 2s) : Duration(30s);
     const auto granted = co_await store_.lease_grant(std::chrono::ceil<std::chrono::seconds>(ttl), deadline);
-    if (!granted) co_return tl::unexpected(granted.error());
+    if (!granted) co_return std::unexpected(granted.error());
     lease = granted->id;
   }
   dcs::Txn txn;
   txn.compares.push_back(dcs::Compare::mod_is(stored.key, stored.mod));
   txn.then_ops.push_back(dcs::Op::put(stored.key, value, lease));
   const auto result = co_await store_.txn(std::move(txn), deadline);
-  if (!result) co_return tl::unexpected(result.error());
+  if (!result) co_return std::unexpected(result.error());
   if (result->succeeded) out.set("written", true).set("revision", result->header.revision);
   co_return out;
 }

@@ -42,7 +42,7 @@ JsonValue order_in(const std::string& text) {
 Task<Result<void>> write_under(const Replacing& at, const dcs::KeyValue& order, std::vector<dcs::Op> operations) {
   dcs::Txn txn({dcs::Compare::mod_is(order.key, order.mod)}, std::move(operations));
   auto written = co_await at.store.txn(std::move(txn), at.loop.after(kEtcdAnswer));
-  if (!written) co_return tl::unexpected(written.error());
+  if (!written) co_return std::unexpected(written.error());
   if (!written->succeeded) co_return fail(Errc::conflict, "another member has changed the restore request");
   co_return Result<void>();
 }
@@ -64,7 +64,7 @@ Task<Result<void>> delete_old_cluster(const Replacing& at, const KeysByName& key
 // An error describes what the member is waiting for.
 Task<Result<void>> try_to_leave(const Replacing& at) {
   auto range = co_await at.store.range_prefix(at.prefix, dcs::Read::linearizable, at.loop.after(kEtcdAnswer));
-  if (!range) co_return tl::unexpected(range.error());
+  if (!range) co_return std::unexpected(range.error());
   KeysByName keys;
   for (const dcs::KeyValue& key : range->kvs) keys[key.key.substr(at.prefix.size())] = key;
   const dcs::KeyValue key = keys[std::string(kReplacementKey)];
@@ -120,7 +120,7 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
   if (node.status().pause)
     co_return fail(Errc::denied, "the cluster is paused, so its agents would not stop PostgreSQL");
   auto config = wire::patch_config(cluster->config_json, wire::format_json_value(wanted["patch"], JsonStyle::compact));
-  if (!config) co_return tl::unexpected(config.error());
+  if (!config) co_return std::unexpected(config.error());
   std::set<std::string> pending = names_in(wanted["members"]);
   pending.merge(
       names_in(order_in(before.value)["pending"]));  // a member that missed the last restore has even older data
@@ -142,7 +142,7 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
                 dcs::Compare::mod_is(std::string(wire::keys::config), cluster->config->mod)},
                {dcs::Op::put(key, wire::format_json_value(order, JsonStyle::compact))});
   auto written = co_await node.write(std::move(txn), node.now() + kEtcdAnswer);
-  if (!written) co_return tl::unexpected(written.error());
+  if (!written) co_return std::unexpected(written.error());
   if (!written->succeeded)
     co_return fail(Errc::denied, "the configuration was changed concurrently, or another restore was requested");
   co_return Result<void>();

@@ -55,7 +55,7 @@ Task<Result<void>> RotationFollower::try_password(bool use_new) {
       change == state_.changes.end())
     co_return fail(Errc::unavailable, "there is no leader");
   const auto address = pg::parse_conn_url(cluster->members.at(cluster->leader->value).value.conn_url);
-  if (!address) co_return tl::unexpected(address.error());
+  if (!address) co_return std::unexpected(address.error());
   const pg::Settings& settings = local_.settings();
   net::PgTarget target =
       pg::target_for(*address, settings.replication, settings.database, "pgdba_check_" + settings.name);
@@ -96,14 +96,14 @@ Task<Result<void>> RotationFollower::update_roles(net::PgConnection& db) {
   for (const auto& secret : wire::kManagedSecrets) names.push_back(net::quote_literal(secret.role));
   const std::string query = "SELECT rolname, rolpassword FROM pg_authid WHERE rolname IN (" + join(names, ", ") + ")";
   const auto rows = co_await db.query(query, {}, loop_.after(5s));
-  if (!rows) co_return tl::unexpected(rows.error());
+  if (!rows) co_return std::unexpected(rows.error());
   std::string statements;
   for (size_t i = 0; i < rows->size(); ++i) {
     const std::string role(rows->text(i, "rolname").value_or(""));
     const std::string stored(rows->text(i, "rolpassword").value_or(""));
     const std::string name(std::ranges::find(wire::kManagedSecrets, role, &wire::ManagedSecret::role)->name);
     const auto wanted = co_await wanted_verifier(name, role, stored);
-    if (!wanted) co_return tl::unexpected(wanted.error());
+    if (!wanted) co_return std::unexpected(wanted.error());
     if (*wanted == stored) continue;
     statements += fmt::format("ALTER ROLE {} PASSWORD {};", net::quote_identifier(role), net::quote_literal(*wanted));
     changed.push_back(role);
@@ -112,11 +112,11 @@ Task<Result<void>> RotationFollower::update_roles(net::PgConnection& db) {
   // The padding keeps the verifiers out of pg_stat_activity, which shows only the beginning of a query.
   const auto shown = co_await db.query("SELECT setting FROM pg_settings WHERE name = 'track_activity_query_size'", {},
                                        loop_.after(5s));
-  if (!shown) co_return tl::unexpected(shown.error());
+  if (!shown) co_return std::unexpected(shown.error());
   statements = "SET LOCAL lock_timeout = '2s';" +
                std::string(static_cast<size_t>(shown->integer(0, "setting").value_or(0)), ' ') + statements;
   const auto done = co_await db.query(statements, {}, loop_.after(5s));
-  if (!done) co_return tl::unexpected(done.error());
+  if (!done) co_return std::unexpected(done.error());
   log::info("access", "set the rotated passwords of {}", join(changed, ", "));
   co_return Result<void>();
 }

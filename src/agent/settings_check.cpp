@@ -36,7 +36,7 @@ Task<Result<SettingsCheck::Verdict>> SettingsCheck::evaluate(pg::FileInputs inpu
   const pg::Layout layout = local_.settings().layout;
   const pg::Install install = local_.install();
   auto rejected = co_await remove_invalid_parameters(loop_, local_, inputs, deadline);
-  if (!rejected) co_return tl::unexpected(rejected.error());
+  if (!rejected) co_return std::unexpected(rejected.error());
   std::vector<std::string> roles(1);  // the general settings come first
   for (const auto& role : inputs.roles) {
     if (role.second.parameters != inputs.parameters) roles.push_back(role.first);
@@ -47,7 +47,7 @@ Task<Result<SettingsCheck::Verdict>> SettingsCheck::evaluate(pg::FileInputs inpu
     fault = co_await pg::try_settings(loop_, std::move(trial), deadline);
     if (!fault || *fault) break;
   }
-  if (!fault) co_return tl::unexpected(fault.error());
+  if (!fault) co_return std::unexpected(fault.error());
   const std::function<std::map<std::string, std::string>()> read = [layout] { return pg::read_auto_conf(layout); };
   Verdict verdict;
   verdict.rejected = std::move(*rejected);
@@ -167,11 +167,11 @@ Task<Result<wire::JsonValue>> SettingsCheck::compare(std::optional<model::Dynami
   if (proposed) settings = with_dynamic_settings(settings, json).settings;
   const pg::FileInputs inputs = file_inputs(settings, proposed.value_or(current), local_.install().version, ignored);
   auto after = co_await evaluate(inputs, ".trial-request");
-  if (!after) co_return tl::unexpected(after.error());
+  if (!after) co_return std::unexpected(after.error());
   Result<Verdict> before = Verdict();
   if (proposed && (after->fault || !after->rejected.empty()))
     before = co_await evaluate(current_inputs, ".trial-request");
-  if (!before) co_return tl::unexpected(before.error());
+  if (!before) co_return std::unexpected(before.error());
 
   wire::JsonValue errors = wire::JsonValue::list(), warnings = wire::JsonValue::list();
   if (after->fault) {

@@ -22,7 +22,7 @@ struct StanzaContent {
 
 Result<Stanza> ask_stanza(Runner& runner, const Repository& repository) {
   const auto said = ask_pgbackrest(runner, repository, {"--output=json", "info"});
-  if (!said) return tl::unexpected(said.error());
+  if (!said) return std::unexpected(said.error());
   const std::string place = fmt::format("{} in {}", repository.plan.stanza, repository.plan.repo);
   // With the wrong key, pgBackRest decrypts garbage and may quote it, which is not valid JSON.
   if (said->find("CryptoError") != std::string::npos || said->find("FormatError") != std::string::npos) {
@@ -30,7 +30,7 @@ Result<Stanza> ask_stanza(Runner& runner, const Repository& repository) {
                                           repository.keys.cipher.empty() ? "without a key" : "with this key"));
   }
   auto stanzas = parse_info(*said);
-  if (!stanzas) return tl::unexpected(stanzas.error());
+  if (!stanzas) return std::unexpected(stanzas.error());
   const std::string problem = stanzas->empty() ? "no stanza was found" : stanzas->front().problem;
   if (problem.empty()) return std::move(stanzas->front());
   if (problem == "missing stanza path") {
@@ -46,7 +46,7 @@ Result<StanzaContent> read_stanza(Runner& runner, const Repository& repository) 
   return ask_stanza(runner, repository).and_then([&](Stanza stanza) {
     return ask_pgbackrest(runner, repository, {"--recurse", "--output=json", "repo-ls", archive_directory(stanza)})
         .and_then(parse_archive)
-        .map([&](Archive archive) {
+        .transform([&](Archive archive) {
           return StanzaContent{std::move(stanza), std::move(archive)};
         });
   });
@@ -77,9 +77,9 @@ std::string describe_stanza(Runner& runner, Repository repository, const std::st
 // `selection` explains the choice if there was one.
 Result<StanzaContent> find_stanza(Runner& runner, Repository repository, const std::string& cluster,
                                   std::string& selection) {
-  if (auto ours = check_not_wal_g(runner, repository); !ours) return tl::unexpected(ours.error());
+  if (auto ours = check_not_wal_g(runner, repository); !ours) return std::unexpected(ours.error());
   const auto all = list_repository(runner, repository, "backup");
-  if (!all) return tl::unexpected(all.error());
+  if (!all) return std::unexpected(all.error());
   std::vector<std::string> names = *all;
   if (!cluster.empty()) std::erase_if(names, [&](const std::string& name) { return cluster_of(name) != cluster; });
   const bool several = std::ranges::any_of(
@@ -97,7 +97,7 @@ Result<StanzaContent> find_stanza(Runner& runner, Repository repository, const s
   }
   if (used.empty()) return fail(Errc::denied, repository.plan.repo + " has no backup");
   const auto current = used.size() == 1 ? std::optional(used.front()) : read_current_stanza(runner, repository, used);
-  if (!current) return tl::unexpected(current.error());
+  if (!current) return std::unexpected(current.error());
   std::string others;
   for (const std::string& name : used)
     others += name == *current ? "" : "\n  " + describe_stanza(runner, repository, name);
@@ -140,14 +140,14 @@ Result<std::vector<std::string>> list_repository(Runner& runner, Repository repo
   repository.plan.stanza.clear();
   std::vector<std::string> arguments = {"repo-ls"};
   if (!directory.empty()) arguments.push_back(directory);
-  return ask_pgbackrest(runner, repository, arguments).map([](const std::string& said) {
+  return ask_pgbackrest(runner, repository, arguments).transform([](const std::string& said) {
     return split(trim(said), '\n');
   });
 }
 
 Result<void> check_not_wal_g(Runner& runner, const Repository& repository) {
   auto names = list_repository(runner, repository, "");
-  if (!names) return tl::unexpected(names.error());
+  if (!names) return std::unexpected(names.error());
   if (std::ranges::none_of(*names,
                            [](const std::string& name) { return name == "basebackups_005" || name == "wal_005"; }))
     return {};
@@ -162,7 +162,7 @@ Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::st
   std::string selection;
   auto content = repository.plan.stanza.empty() ? find_stanza(runner, repository, cluster, selection)
                                                 : read_stanza(runner, repository);
-  if (!content) return tl::unexpected(content.error());
+  if (!content) return std::unexpected(content.error());
   Stanza& stanza = content->stanza;
   Archive& archive = content->archive;
   repository.plan.stanza = stanza.name;

@@ -21,7 +21,7 @@ Result<HighestRecord> find_highest_record(Runner& runner, const Repository& repo
   HighestRecord out;
   for (const std::string& stanza : stanzas) {
     const auto names = list_repository(runner, repository, "backup/" + stanza);
-    if (!names) return tl::unexpected(names.error());
+    if (!names) return std::unexpected(names.error());
     for (const std::string& name : *names) {
       const auto number =
           name.starts_with(kCurrentRecord) ? parse_int(name.substr(kCurrentRecord.size())) : std::nullopt;
@@ -36,22 +36,22 @@ Result<HighestRecord> find_highest_record(Runner& runner, const Repository& repo
 
 Result<std::optional<std::string>> read_current_stanza(Runner& runner, const Repository& repository,
                                                        const std::vector<std::string>& stanzas) {
-  return find_highest_record(runner, repository, stanzas).map([](const HighestRecord& found) { return found.stanza; });
+  return find_highest_record(runner, repository, stanzas).transform([](const HighestRecord& found) { return found.stanza; });
 }
 
 Result<void> record_current_stanza(Runner& runner, const Repository& repository) {
   const std::string& own = repository.plan.stanza;
   auto stanzas = list_repository(runner, repository, "backup");
-  if (!stanzas) return tl::unexpected(stanzas.error());
+  if (!stanzas) return std::unexpected(stanzas.error());
   // pgBackRest would create the directories, also on the mount point of a missing disk.
   if (std::ranges::count(*stanzas, own) == 0)
     return fail(Errc::unavailable, fmt::format("could not find {} in {}", own, repository.plan.repo));
   std::erase_if(*stanzas, [&](const std::string& name) { return cluster_of(name) != cluster_of(own); });
   const auto highest = find_highest_record(runner, repository, *stanzas);
-  if (!highest) return tl::unexpected(highest.error());
+  if (!highest) return std::unexpected(highest.error());
   if (highest->stanza == own) return {};
   const std::string path = fmt::format("backup/{}/{}{}", own, kCurrentRecord, highest->number + 1);
-  return ask_pgbackrest(runner, repository, {"repo-put", path}).map([](const std::string&) {});
+  return ask_pgbackrest(runner, repository, {"repo-put", path}).transform([](const std::string&) {});
 }
 
 }  // namespace pgdba::backup

@@ -36,7 +36,7 @@ Backup read_backup(const wire::JsonValue& json) {
 
 Result<std::vector<Stanza>> parse_info(std::string_view json) {
   auto value = wire::parse_json_value(json);
-  if (!value) return tl::unexpected(std::move(value.error()).context("pgbackrest info"));
+  if (!value) return std::unexpected(std::move(value.error()).context("pgbackrest info"));
   const auto* stanzas = value->as_list();
   if (stanzas == nullptr) return fail(Errc::invalid, "pgbackrest info: no list of stanzas");
   std::vector<Stanza> out;

@@ -28,15 +28,15 @@ void print_line(const wire::JsonValue& line) {
 
 Answer catalog_job(Job& job) {
   auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
+  if (!repository) return std::unexpected(repository.error());
   const auto timeline = static_cast<uint32_t>(job.order.integer("timeline"));
-  return ask_catalog(job.runner, *repository, {}, timeline).map([](const Catalog& found) { return json_of(found); });
+  return ask_catalog(job.runner, *repository, {}, timeline).transform([](const Catalog& found) { return json_of(found); });
 }
 
 Answer keys_job(Job& job) {
   const auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
-  return keys_for_caller(*repository, job.order, job.login("superuser").password).map([](const Keys& keys) {
+  if (!repository) return std::unexpected(repository.error());
+  return keys_for_caller(*repository, job.order, job.login("superuser").password).transform([](const Keys& keys) {
     return json_of(keys);
   });
 }
@@ -98,14 +98,14 @@ Result<Repository> Job::repository() {
   if (!own && order["keys"].is_null())
     return fail(Errc::denied, "a request that specifies a repository must include its keys");
   auto keys = own ? find_keys(*this, plan->keys) : keys_of(order["keys"]);
-  if (!keys) return tl::unexpected(keys.error());
+  if (!keys) return std::unexpected(keys.error());
   Repository out{*plan, std::move(*keys), own ? work() : scratch.path};
-  if (auto written = own ? keep_repository(out) : write_settings(out); !written) return tl::unexpected(written.error());
+  if (auto written = own ? keep_repository(out) : write_settings(out); !written) return std::unexpected(written.error());
   return out;
 }
 
 Result<os::FileLock> Job::turn(const std::string& name, Duration timeout) const {
-  if (auto made = os::make_private_folder(work()); !made) return tl::unexpected(made.error());
+  if (auto made = os::make_private_folder(work()); !made) return std::unexpected(made.error());
   auto lock = os::FileLock::take(fmt::format("{}/{}.lock", work(), name), timeout,
                                  [&](pid_t) { say("waiting for another " + name); });
   if (!lock) return fail(Errc::denied, fmt::format("another {} is in progress", name));

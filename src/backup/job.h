@@ -41,7 +41,7 @@ void say(const std::string& line);
 
 using Answer = Result<wire::JsonValue>;
 inline Answer answer_of(const Result<void>& done) {
-  return done.map(wire::JsonValue::object);
+  return done.transform(wire::JsonValue::object);
 }
 
 // Runs the job that the environment describes, prints its result, and returns the exit code.

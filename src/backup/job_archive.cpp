@@ -34,7 +34,7 @@ bool is_queued(const Job& job, const std::string& name) {
 Result<bool> repository_has_segment(Job& job, const Repository& repository, const Stanza& stanza,
                                     const std::string& segment) {
   const auto names = list_repository(job.runner, repository, archive_directory(stanza) + "/" + segment.substr(0, 16));
-  if (!names) return tl::unexpected(names.error());
+  if (!names) return std::unexpected(names.error());
   return std::ranges::any_of(
       *names, [&](const std::string& name) { return name.starts_with(segment + "-") && !name.ends_with(".tmp"); });
 }
@@ -92,12 +92,12 @@ Result<void> wait_until_archived(Job& job, const Repository& repository, const s
     }
     if (!catalog) {
       auto read = ask_catalog(job.runner, repository);
-      if (!read) return tl::unexpected(read.error());
+      if (!read) return std::unexpected(read.error());
       catalog = std::move(*read);
       archive_missing_histories(job, repository, catalog->stanza);
     }
     const auto found = repository_has_segment(job, repository, catalog->stanza, segment);
-    if (!found) return tl::unexpected(found.error());
+    if (!found) return std::unexpected(found.error());
     if (*found) return {};
     if (!give_up) give_up = loop.after(kRequeueing);
     if (loop.now() >= *give_up && !is_queued(job, segment))
@@ -142,21 +142,21 @@ Result<Catalog> verify_archive(Job& job, const Repository& repository) {
   const Backup* newest = newest_usable(catalog->stanza.backups);
   if (newest == nullptr || segment <= newest->wal_stop) return catalog;
   const auto found = repository_has_segment(job, repository, catalog->stanza, segment);
-  if (!found) return tl::unexpected(found.error());
+  if (!found) return std::unexpected(found.error());
   if (!*found && !is_queued(job, segment)) catalog->spans.back().missing = segment;
   return catalog;
 }
 
 Answer record_stanza_job(Job& job) {
   const auto turn = job.turn("stanza update", kQuestion);
-  if (!turn) return tl::unexpected(turn.error());
+  if (!turn) return std::unexpected(turn.error());
   return answer_of(
       job.repository().and_then([&](const Repository& own) { return record_current_stanza(job.runner, own); }));
 }
 
 Answer flush_job(Job& job) {
   const auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
+  if (!repository) return std::unexpected(repository.error());
   // A commit after the recovery target, by which a recovery to a time detects that it has arrived.
   const std::string sql = wire::probe_transaction(wire::kProbeWrite, "SELECT txid_current() AS xid");
   const auto commit = job.ask(job.socket(), sql);
@@ -177,7 +177,7 @@ Answer undo_overrides_job(Job& job) {
   const int64_t since = std::min<int64_t>(file.st_mtime, job.order.integer("since", file.st_mtime)) - 1;
   // SQL cannot lose a concurrent ALTER SYSTEM. The file is edited only if that fails, as with allow_alter_system=off.
   for (const std::string& name : names) (void)job.ask(job.socket(), "ALTER SYSTEM RESET " + name, 5s);
-  if (auto removed = pg::remove_archive_overrides(job.layout); !removed) return tl::unexpected(removed.error());
+  if (auto removed = pg::remove_archive_overrides(job.layout); !removed) return std::unexpected(removed.error());
   reload_postgres(job.layout);
   if (job.member.boolean("leads")) {
     wait_for_archive_command(job, job.member["plan"].text("stanza"));

@@ -27,18 +27,18 @@ bool is_loopback(const std::string& host) {
 // A key, its certificate for `name` and the authority's, as the options that begin with `prefix`.
 Result<Arguments> certify(const Job& job, const Keys& keys, const std::string& name, const std::string& prefix) {
   auto pair = net::make_key_pair();
-  if (!pair) return tl::unexpected(pair.error());
+  if (!pair) return std::unexpected(pair.error());
   const bool is_address =
       name.find(':') != std::string::npos || name.find_first_not_of("0123456789.") == std::string::npos;
   auto certificate =
       net::sign_server({keys.authority_key, keys.authority}, pair->public_key, name, is_address ? name : "127.0.0.1");
-  if (!certificate) return tl::unexpected(certificate.error());
-  if (auto made = os::make_private_folder(job.scratch.path); !made) return tl::unexpected(made.error());
+  if (!certificate) return std::unexpected(certificate.error());
+  if (auto made = os::make_private_folder(job.scratch.path); !made) return std::unexpected(made.error());
   Arguments out;
   for (const auto& [kind, text] :
        {std::pair{"ca", keys.authority}, {"cert", *certificate}, {"key", pair->private_key.reveal()}}) {
     const std::string file = fmt::format("{}/{}.pem", job.scratch.path, kind);
-    if (auto written = os::write_atomic(file, text); !written) return tl::unexpected(written.error());
+    if (auto written = os::write_atomic(file, text); !written) return std::unexpected(written.error());
     out.push_back(fmt::format("{}-{}-file={}", prefix, kind, file));
   }
   return out;
@@ -59,14 +59,14 @@ Arguments server_options(const Job& job, int number, std::string_view data_dir, 
 
 Result<Arguments> replica_options(Job& job, const Repository& repository, const std::string& conn_url) {
   const auto at = pg::parse_conn_url(conn_url);
-  if (!at) return tl::unexpected(at.error());
+  if (!at) return std::unexpected(at.error());
   auto rows =
       job.ask(*at,
               "SELECT current_setting('data_directory') AS data, current_setting('port') AS port, "
               "split_part(current_setting('unix_socket_directories'), ',', 1) AS socket FROM pg_stat_wal_receiver "
               "WHERE status = 'streaming' AND current_setting('recovery_min_apply_delay') = '0'",
               3s);
-  if (!rows) return tl::unexpected(rows.error());
+  if (!rows) return std::unexpected(rows.error());
   if (rows->empty()) return fail(Errc::unavailable, "it is not streaming, or is a delayed replica");
   const std::string data(rows->text(0, "data").value_or(""));
   Arguments out = server_options(
@@ -106,11 +106,11 @@ Result<void> copy_from(Job& job, const Repository& repository, const std::string
                    {"--exclude=pgdba.novote", "--no-expire-auto", "--log-level-console=detail", "backup"});
   // The catalog would lack the label of an interrupted backup.
   const auto labels = list_repository(job.runner, repository, "backup/" + repository.plan.stanza);
-  if (!labels) return tl::unexpected(labels.error());
+  if (!labels) return std::unexpected(labels.error());
   const auto copied = pgbackrest(job.runner, repository, arguments, kLongWork, say_percent(say, "copied"),
                                  label_time_zone(*labels, job.runner.loop().wall_now()));
   auto catalog = copied.and_then([&](const std::string&) { return ask_catalog(job.runner, repository); });
-  if (!catalog) return tl::unexpected(catalog.error());
+  if (!catalog) return std::unexpected(catalog.error());
   run.catalog = std::move(*catalog);
   run.source = member;
   if (!run.newest_damaged()) return {};
@@ -163,12 +163,12 @@ wire::JsonValue latest_damage(const Job& job, const Stanza& stanza) {
 
 Answer backup_job(Job& job) {
   const auto turn = job.turn("backup", kLongWork);
-  if (!turn) return tl::unexpected(turn.error());
+  if (!turn) return std::unexpected(turn.error());
   auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
+  if (!repository) return std::unexpected(repository.error());
   auto before = ask_catalog(job.runner, *repository);
-  if (!before) return tl::unexpected(before.error());
-  if (auto written = write_passfile(job, *repository); !written) return tl::unexpected(written.error());
+  if (!before) return std::unexpected(before.error());
+  if (auto written = write_passfile(job, *repository); !written) return std::unexpected(written.error());
   const Answer recorded = record_stanza_job(job);
   wait_for_archive_command(job, repository->plan.stanza);
   const auto recent = [now = job.runner.loop().wall_now()](const Backup& b) {
@@ -183,11 +183,11 @@ Answer backup_job(Job& job) {
     done = os::write_atomic(damage_file(job, repository->plan.stanza), wire::format_json_value(note));
   }
   if (done) done = expire_backups(job, *repository, run.catalog);
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   if (!recorded)
     return fail(Errc::invalid, "the backup is complete, but its stanza could not be recorded as the current one: " +
                                    recorded.error().text);
-  return ask_catalog(job.runner, *repository).map([&](const Catalog& after) -> wire::JsonValue {
+  return ask_catalog(job.runner, *repository).transform([&](const Catalog& after) -> wire::JsonValue {
     return json_of(after).set("read_from", run.source).set("damage", run.damage);
   });
 }
@@ -196,10 +196,10 @@ Answer serve_job(Job& job) {
   const std::string host = job.member.text("host");
   if (is_loopback(host)) return wire::JsonValue::object();
   auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
-  if (auto written = write_passfile(job, *repository); !written) return tl::unexpected(written.error());
+  if (!repository) return std::unexpected(repository.error());
+  if (auto written = write_passfile(job, *repository); !written) return std::unexpected(written.error());
   auto arguments = certify(job, repository->keys, host, "--tls-server");
-  if (!arguments) return tl::unexpected(arguments.error());
+  if (!arguments) return std::unexpected(arguments.error());
   arguments->insert(
       arguments->end(),
       {"--tls-server-address=" + host, fmt::format("--tls-server-auth={}={}", kClientName, repository->plan.stanza),
@@ -212,7 +212,7 @@ Answer serve_job(Job& job) {
 Answer survey_job(Job& job) {
   auto catalog =
       job.repository().and_then([&](const Repository& repository) { return verify_archive(job, repository); });
-  if (!catalog) return tl::unexpected(catalog.error());
+  if (!catalog) return std::unexpected(catalog.error());
   wire::JsonValue out;
   if (const Backup* newest = newest_usable(catalog->stanza.backups))
     out.set("newest_backup", wire::epoch_seconds(newest->stop)).set("newest_damaged", newest->damaged);

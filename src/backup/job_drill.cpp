@@ -16,7 +16,7 @@ namespace {
 
 constexpr std::string_view kNoSpace = "No space left on device";
 
-tl::unexpected<Error> drill_failed(std::string_view what, const Error& error) {
+std::unexpected<Error> drill_failed(std::string_view what, const Error& error) {
   return fail(Errc::invalid, fmt::format("{}: {}", what, error.text));
 }
 
@@ -65,7 +65,7 @@ class ContentChecks {
   Result<void> check_pages(const std::string& data) {
     const auto checksums = server_.ask("SHOW data_checksums");
     if (auto stopped = server_.stop(); !stopped) {
-      note(tl::unexpected(stopped.error()), "", "stop the server to verify page checksums");
+      note(std::unexpected(stopped.error()), "", "stop the server to verify page checksums");
       return {};
     }
     if (checksums && checksums->text(0, "data_checksums") == "off") {
@@ -134,7 +134,7 @@ Result<void> look_inside(Job& job, const std::string& data) {
   unprotect_tablespaces(data);
   if (!server.preload_error().empty()) say("shared_preload_libraries are not loaded: " + server.preload_error());
   say("the restored server started and replayed the archived WAL");
-  if (auto done = remove_dropped_tablespaces(server, data); !done) return tl::unexpected(done.error());
+  if (auto done = remove_dropped_tablespaces(server, data); !done) return std::unexpected(done.error());
   if (auto found = find_latest_commit(job, server); !found) return found;
   ContentChecks checks(job, server);
   auto good = checks.read_tables();
@@ -148,11 +148,11 @@ Result<void> look_inside(Job& job, const std::string& data) {
 
 Answer drill_job(Job& job) {
   const auto turn = job.turn("drill", 1s);
-  if (!turn) return tl::unexpected(turn.error());
+  if (!turn) return std::unexpected(turn.error());
   auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
+  if (!repository) return std::unexpected(repository.error());
   auto catalog = ask_catalog(job.runner, *repository);
-  if (!catalog) return tl::unexpected(catalog.error());
+  if (!catalog) return std::unexpected(catalog.error());
   if (catalog->stanza.backups.empty()) return fail(Errc::denied, "there is no backup yet");
   const Backup* usable = newest_usable(catalog->stanza.backups);
   if (usable == nullptr)
@@ -161,7 +161,7 @@ Answer drill_job(Job& job) {
   // The replay makes it as large as the database is today.
   const auto today = job.ask(job.socket(), "SELECT sum(pg_database_size(oid))::bigint AS bytes FROM pg_database");
   const auto grown = static_cast<uint64_t>(today ? today->integer(0, "bytes").value_or(0) : 0);
-  if (auto room = job.check_room(std::max(newest.size, grown)); !room) return tl::unexpected(room.error());
+  if (auto room = job.check_room(std::max(newest.size, grown)); !room) return std::unexpected(room.error());
   const RestoreOrder order{newest.label, {}, job.scratch.path + "/data"};
   if (auto done = restore_files(job.runner, *repository, order, say_percent(say, "restored")); !done) {
     if (contains_any(done.error().text, {kNoSpace}))
@@ -172,7 +172,7 @@ Answer drill_job(Job& job) {
   // PostgreSQL's own search for the latest timeline ends at a number that was reserved but not used.
   if (const auto stop = prepare_recovery(job.runner, *repository, order, say); !stop)
     return drill_failed("could not read the archived WAL", stop.error());
-  if (const auto intact = look_inside(job, order.data_dir); !intact) return tl::unexpected(intact.error());
+  if (const auto intact = look_inside(job, order.data_dir); !intact) return std::unexpected(intact.error());
   // The command line of 1.0.0 reads commit_verified.
   return wire::JsonValue().set("label", newest.label).set("bytes", newest.size).set("commit_verified", true);
 }

@@ -51,7 +51,7 @@ Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address
       "segment",
       format_lsn(Lsn{forks.back().end + 1}));
   const auto rows = job.runner.ask(pg::target_for(address, job.login("rewind"), "postgres", "pgdba_backup"), sql);
-  if (!rows) return tl::unexpected(rows.error());
+  if (!rows) return std::unexpected(rows.error());
   const auto field = [&](const char* name) { return std::string(rows->text(0, name).value_or("")); };
   if (!field("history").starts_with(origin))
     return fail(Errc::denied, "the leader is not running on the restored data");
@@ -112,9 +112,9 @@ Result<void> catch_up(Job& job, const Repository& repository, const RestoredLead
 
 Result<void> clone_origin(Job& job, const pg::HostPort& address) {
   const auto leader = ask_restored_leader(job, address);
-  if (!leader) return tl::unexpected(leader.error());
+  if (!leader) return std::unexpected(leader.error());
   const auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
+  if (!repository) return std::unexpected(repository.error());
   // Beside the data directory: the agent stops a server there that it has not started (G7).
   const RestoreOrder order{job.order.text("label"), {}, job.scratch.path + "/data"};
   auto done = restore_files(job.runner, *repository, order, {});
@@ -139,7 +139,7 @@ Answer origin_job(Job& job) {
 // One attempt: the next method is the leader, and the keys of the old repository do not stay.
 Answer clone_origin_job(Job& job) {
   const auto address = pg::parse_conn_url(job.order.text("conn_url"));
-  if (!address) return tl::unexpected(address.error());
+  if (!address) return std::unexpected(address.error());
   const auto done = os::read_file(pg::restored_origin(job.layout))
                         .and_then(wire::parse_json_value)
                         .and_then([&](wire::JsonValue origin) {

@@ -31,7 +31,7 @@ std::string keep_service_roles(Job& job) {
 std::string password_digest(Job& job) {
   return read_password_statements(job, {job.login("superuser").user, job.login("replication").user,
                                         job.login("rewind").user, "pgdba_pooler", "pgdba_monitor"})
-      .map([&](std::string statements) {
+      .transform([&](std::string statements) {
         for (const char* role : {"superuser", "replication", "rewind"})
           statements += job.login(role).password.reveal() + "\n";
         return net::sha256_hex(statements);
@@ -43,19 +43,19 @@ std::string password_digest(Job& job) {
 
 Answer clone_job(Job& job) {
   auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
+  if (!repository) return std::unexpected(repository.error());
   auto catalog = ask_catalog(job.runner, *repository);
-  if (!catalog) return tl::unexpected(catalog.error());
+  if (!catalog) return std::unexpected(catalog.error());
   if (catalog->spans.empty() || !catalog->spans.back().missing.empty())
     return fail(Errc::denied, "no backup has continuous WAL up to the present");
   const auto label = choose_backup({}, catalog->stanza.backups, catalog->spans, false);
-  if (!label) return tl::unexpected(label.error());
+  if (!label) return std::unexpected(label.error());
   const auto done =
       pgbackrest(job.runner, *repository,
                  {"--pg1-path=" + job.layout.data_dir, "--tablespace-map-all=" + job.scratch.path + "/tablespaces",
                   "--set=" + *label, "--type=standby", "restore"},
                  kRestoreLimits);
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   if (!pg::folders_elsewhere(job.layout).empty()) return fail(Errc::denied, "the backup has tablespaces");
   return wire::JsonValue::object();
 }
@@ -76,10 +76,10 @@ Answer movable_job(Job& job) {
 
 Answer stage_job(Job& job) {
   const auto turn = job.turn("restore", 1s);
-  if (!turn) return tl::unexpected(turn.error());
+  if (!turn) return std::unexpected(turn.error());
   auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
-  if (auto removed = pg::discard_staged(job.layout); !removed) return tl::unexpected(removed.error());
+  if (!repository) return std::unexpected(repository.error());
+  if (auto removed = pg::discard_staged(job.layout); !removed) return std::unexpected(removed.error());
   const RestoreOrder order{job.order.text("label"), recovery_target_of(job.order["moment"]), job.scratch.path + "/data",
                            static_cast<uint32_t>(job.order.integer("timeline"))};
   const std::string passwords = password_digest(job);  // first, so that it is not newer than the passwords below
@@ -90,7 +90,7 @@ Answer stage_job(Job& job) {
                      {},
                      job.layout.postgresql_conf()};
   const auto restored = restore_server(job.runner, *repository, order, home, say);
-  if (!restored) return tl::unexpected(restored.error());
+  if (!restored) return std::unexpected(restored.error());
   if (!os::list_folder(order.data_dir + "/pg_tblspc").empty())
     return fail(Errc::denied, "the backup has tablespaces, for which an in-place restore has no directories");
   auto done = create_new_stanza(job, kRestoreStanzaRecord, order.data_dir);
@@ -99,7 +99,7 @@ Answer stage_job(Job& job) {
     done = os::write_atomic(order.data_dir + "/pg_hba.conf", *rules);
   const std::string id = random_word();
   if (done) done = os::rename_durably(order.data_dir, pg::staged_data(job.layout, id));
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   wire::JsonValue out;
   if (restored->last_transaction) out.set("last_transaction", format_utc(*restored->last_transaction));
   out.set("warnings", wire::JsonValue::List(restored->warnings.begin(), restored->warnings.end()));
@@ -114,7 +114,7 @@ Answer password_digest_job(Job& job) {
 
 Answer discard_job(Job& job) {
   const auto turn = job.turn("restore", 10s);
-  if (!turn) return tl::unexpected(turn.error());
+  if (!turn) return std::unexpected(turn.error());
   // The data goes first, so that an interruption never leaves it without its stanza.
   auto done = pg::discard_staged(job.layout);
   if (!done) return answer_of(done);

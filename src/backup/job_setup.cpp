@@ -67,13 +67,13 @@ Result<Keys> find_keys(Job& job, const std::string& name) {
     auto rows = pg::parse_conn_url(other.text("conn_url")).and_then([&](const pg::HostPort& at) {
       return job.ask(at, sql, 5s);
     });
-    text = rows.map([](const net::Rows& found) { return std::string(found.text(0, "keys").value_or("")); });
+    text = rows.transform([](const net::Rows& found) { return std::string(found.text(0, "keys").value_or("")); });
   }
   if (!text)
     return fail(
         Errc::unavailable,
         "this member lacks the repository's keys, and could not fetch them from another member: " + text.error().text);
-  return wire::parse_json_value(*text).map(keys_of);
+  return wire::parse_json_value(*text).transform(keys_of);
 }
 
 Result<void> keep_repository(const Repository& repository) {
@@ -93,7 +93,7 @@ Result<void> keep_repository(const Repository& repository) {
 
 Answer examine_job(Job& job) {
   auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
+  if (!repository) return std::unexpected(repository.error());
   const wire::BackupPlan& plan = repository->plan;
   if (std::error_code unknown; std::filesystem::is_symlink(job.layout.data_dir, unknown))
     return fail(Errc::denied, job.layout.data_dir +
@@ -112,9 +112,9 @@ Answer examine_job(Job& job) {
 
 Answer uri_style_job(Job& job) {
   auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
+  if (!repository) return std::unexpected(repository.error());
   repository->work = job.scratch.path;
-  if (auto detected = detect_uri_style(job.runner, *repository); !detected) return tl::unexpected(detected.error());
+  if (auto detected = detect_uri_style(job.runner, *repository); !detected) return std::unexpected(detected.error());
   return wire::JsonValue().set("uri_style", repository->plan.uri_style);
 }
 
@@ -140,16 +140,16 @@ Answer mark_job(Job& job) {
 
 Answer create_job(Job& job) {
   auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
+  if (!repository) return std::unexpected(repository.error());
   // A wrong key has its own words.
   if (auto there = ask_catalog(job.runner, *repository); !there && there.error().code == Errc::denied)
-    return tl::unexpected(there.error());
+    return std::unexpected(there.error());
   return answer_of(create_stanza(job.runner, *repository, job.layout.data_dir));
 }
 
 Answer settle_job(Job& job) {
   auto repository = job.repository();
-  if (!repository) return tl::unexpected(repository.error());
+  if (!repository) return std::unexpected(repository.error());
   repository->work = job.work();
   return answer_of(keep_repository(*repository).and_then([&] { return publish_wal_disk(job); }));
 }

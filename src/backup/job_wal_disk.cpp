@@ -30,7 +30,7 @@ Answer wal_disk_job(Job& job) {
       "SELECT pg_size_bytes(current_setting('max_wal_size')) AS bytes, "
       "pg_read_file(current_setting('data_directory') || '.pgdba/backup/wal_disk', 0, 256, true) AS disk";
   const auto own = job.ask(job.socket(), kQuery, 5s);
-  if (!own) return tl::unexpected(own.error());
+  if (!own) return std::unexpected(own.error());
   int64_t bytes = own->integer(0, "bytes").value_or(0);
   const std::string identity = wal_disk_identity(job.layout);
   for (const wire::JsonValue& other : *job.member["others"].as_list()) {

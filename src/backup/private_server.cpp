@@ -111,7 +111,7 @@ Result<void> PrivateServer::launch(const Settings& more) {
   if (auto written = os::write_atomic(socket_dir_ + "/hba", "local all all trust\n"); !written) return written;
   if (auto written = os::write_atomic(socket_dir_ + "/ident", ""); !written) return written;
   const auto control = runner_.run({program("pg_controldata"), data_dir_}, kQuestion, {{"LANGUAGE", ""}});
-  if (!control) return tl::unexpected(control.error());
+  if (!control) return std::unexpected(control.error());
   const pg::Layout layout = pg::Layout::beside(data_dir_);
   const std::string configuration =
       pg::with_includes(layout.postgresql_conf()).value_or(os::read_file(layout.postgresql_conf()).value_or(""));
@@ -152,11 +152,11 @@ Result<void> PrivateServer::spawn(const Settings& settings) {
     const os::ActAsCaller caller;
     if (runner_.identity().dropped) {
       auto user = net::find_user(runner_.identity().user);
-      if (!user) return tl::unexpected(user.error());
+      if (!user) return std::unexpected(user.error());
       spec.run_as = std::move(*user);
     }
     auto started = net::Process::start(runner_.loop(), std::move(spec));
-    if (!started) return tl::unexpected(std::move(started.error()).context(program("postgres")));
+    if (!started) return std::unexpected(std::move(started.error()).context(program("postgres")));
     process_ = std::move(*started);
   }
   // The postmaster loads its libraries and allocates shared memory before it creates the socket.
@@ -241,7 +241,7 @@ Result<void> PrivateServer::stop() {
     const os::ActAsCaller caller;  // a process that does not exit is killed
     process_.reset();
   }
-  if (!ended) return tl::unexpected(std::move(ended.error()).context("while stopping PostgreSQL"));
+  if (!ended) return std::unexpected(std::move(ended.error()).context("while stopping PostgreSQL"));
   if (!ended->success())
     return fail(Errc::invalid, fmt::format("PostgreSQL {}: {}", ended->describe(), fatal_lines(log)));
   return {};
@@ -268,7 +268,7 @@ Result<void> make_ownerless(const std::string& data_dir) {
     if (auto removed = os::remove_tree(layout.base_conf()); !removed) return removed;
   }
   auto text = os::read_file(layout.auto_conf());
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   std::string kept;
   for (const std::string& line : split(*text, '\n')) {
     const std::string name = lower(trim(line).substr(0, trim(line).find_first_of(" \t=")));

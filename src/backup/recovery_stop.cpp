@@ -34,9 +34,9 @@ auto search_archive(Runner& runner, const Repository& repository, const RestoreO
       say(fmt::format("searching for {} in {}", subject, name));
       next_report = runner.loop().after(kSearchProgress);
     }
-    return fetch_segment(runner, repository, order.data_dir, name, path).map([&] { return std::string(path); });
+    return fetch_segment(runner, repository, order.data_dir, name, path).transform([&] { return std::string(path); });
   });
-  if (auto removed = os::remove_tree(path); !removed) return tl::unexpected(removed.error());
+  if (auto removed = os::remove_tree(path); !removed) return std::unexpected(removed.error());
   return found;
 }
 
@@ -99,7 +99,7 @@ void note_gap(const Catalog& catalog, const std::string& label, RecoveryStop& st
 Result<std::string> list_names(PrivateServer& server, std::string_view query) {
   return server
       .ask(fmt::format("SELECT string_agg(quote_ident(name), ', ') AS names FROM ({}) AS t (name)", query), kLongWork)
-      .map([](const net::Rows& rows) { return std::string(rows.text(0, "names").value_or("")); });
+      .transform([](const net::Rows& rows) { return std::string(rows.text(0, "names").value_or("")); });
 }
 
 }  // namespace
@@ -107,7 +107,7 @@ Result<std::string> list_names(PrivateServer& server, std::string_view query) {
 Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& repository, const RestoreOrder& order,
                                       const Say& say) {
   const auto catalog = ask_catalog(runner, repository, {}, order.timeline);
-  if (!catalog) return tl::unexpected(catalog.error());
+  if (!catalog) return std::unexpected(catalog.error());
   const std::vector<Backup>& backups = catalog->stanza.backups;
   const auto backup = std::ranges::find(backups, order.label, &Backup::label);
   if (backup == backups.end()) return fail(Errc::invalid, fmt::format("backup {} has expired", order.label));
@@ -118,7 +118,7 @@ Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& reposito
         "backup",
         order.label));
   if (order.target.kind == RecoveryTarget::Kind::backup) return out;
-  if (auto reaches = check_backup_reaches(*backup, order.target); !reaches) return tl::unexpected(reaches.error());
+  if (auto reaches = check_backup_reaches(*backup, order.target); !reaches) return std::unexpected(reaches.error());
   const WalRoute route = catalog->route(*backup);
   if (route.files.empty())
     return fail(Errc::invalid, fmt::format("the archive lacks the WAL that follows backup {}", order.label));
@@ -126,10 +126,10 @@ Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& reposito
   const auto found = search_archive(
       runner, repository, order, "the recovery target", say,
       [&](const FetchSegment& fetch) { return find_stop(route, order.target, backup->lsn_stop, fetch); });
-  if (!found) return tl::unexpected(found.error());
+  if (!found) return std::unexpected(found.error());
   if (!found->reached) {
     const auto warning = check_end_of_route(order, *backup, route);
-    if (!warning) return tl::unexpected(warning.error());
+    if (!warning) return std::unexpected(warning.error());
     if (!warning->empty()) out.warnings.push_back(*warning);
   }
   if (order.target.kind == RecoveryTarget::Kind::latest) note_gap(*catalog, order.label, out);
@@ -140,7 +140,7 @@ Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& reposito
     const bool same = backup->wal_stop.starts_with(fmt::format("{:08X}", timeline));
     settings = fmt::format("recovery_target_timeline = '{}'\n", same ? "current" : std::to_string(timeline));
     if (auto provided = same ? Result<void>() : provide_history(order.data_dir, route, timeline); !provided)
-      return tl::unexpected(provided.error());
+      return std::unexpected(provided.error());
     out.end = last->end;
     // `latest` also includes what is archived during the replay, unless all WAL must be checked for tablespaces first.
     out.exact =
@@ -149,16 +149,16 @@ Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& reposito
       settings +=
           fmt::format("recovery_target_lsn = '{}'\nrecovery_target_inclusive = on\n", format_lsn(Lsn{last->start}));
     if (auto provided = provide_fork_segment(runner, repository, order.data_dir, route, *last); !provided)
-      return tl::unexpected(provided.error());
+      return std::unexpected(provided.error());
   }
-  return append_settings(order.data_dir, settings).map([&] { return out; });
+  return append_settings(order.data_dir, settings).transform([&] { return out; });
 }
 
 Result<std::vector<std::string>> tablespaces_to_replay(Runner& runner, const Repository& repository,
                                                        const RestoreOrder& order, const RecoveryStop& stop,
                                                        const Say& say) {
   const auto catalog = ask_catalog(runner, repository, {}, order.timeline);
-  if (!catalog) return tl::unexpected(catalog.error());
+  if (!catalog) return std::unexpected(catalog.error());
   const auto backup = std::ranges::find(catalog->stanza.backups, order.label, &Backup::label);
   if (backup == catalog->stanza.backups.end())
     return fail(Errc::invalid, fmt::format("backup {} has expired", order.label));
@@ -184,7 +184,7 @@ Result<void> check_recovery(PrivateServer& server, const RecoveryStop& stop, Res
                                       "'pg_global') AND (pg_stat_file('pg_tblspc/' || oid, true)).isdir IS NULL");
   const auto prepared = list_names(server, "SELECT gid FROM pg_prepared_xacts");
   for (const auto* names : {&databases, &tablespaces, &prepared}) {
-    if (!*names) return tl::unexpected(Error(names->error()).context("could not check the restored data"));
+    if (!*names) return std::unexpected(Error(names->error()).context("could not check the restored data"));
   }
   if (!databases->empty())
     restored.warnings.push_back(

@@ -31,7 +31,7 @@ Result<RecoveryTarget> parse_recovery_target(std::string_view text, WallTime now
     }
   }
   if (auto time = parse_time_text(text, now)) {
-    if (!*time) return tl::unexpected(time->error());
+    if (!*time) return std::unexpected(time->error());
     out.kind = RecoveryTarget::Kind::time;
     out.time = **time;
     return out;

@@ -89,11 +89,11 @@ Keys keys_of(const wire::JsonValue& json) {
 
 Result<Repository> read_repository(const std::string& work) {
   auto copy = os::read_file(plan_file(work)).and_then(wire::parse_json_value);
-  if (!copy) return tl::unexpected(copy.error());
+  if (!copy) return std::unexpected(copy.error());
   const auto plan = wire::parse_backup_plan(*copy);
   if (!plan) return fail(Errc::invalid, plan_file(work) + " does not specify a repository");
   auto keys = os::read_file(keys_file(work, plan->keys)).and_then(wire::parse_json_value);
-  if (!keys) return tl::unexpected(keys.error());
+  if (!keys) return std::unexpected(keys.error());
   return Repository{*plan, keys_of(*keys), work};
 }
 
@@ -132,7 +132,7 @@ Result<std::string> settings_text(const Repository& repository) {
 Result<void> write_settings(const Repository& repository) {
   if (auto made = os::make_private_folder(repository.work); !made) return made;
   auto text = settings_text(repository);
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   if (!repository.keys.store_ca.empty()) {
     if (auto written = os::write_atomic(repository.work + "/store.crt", repository.keys.store_ca); !written)
       return written;
@@ -219,7 +219,7 @@ Result<std::string> ask_pgbackrest(Runner& runner, const Repository& repository,
 
 Result<void> create_stanza(Runner& runner, const Repository& repository, const std::string& data_dir) {
   return ask_pgbackrest(runner, repository, {"--pg1-path=" + data_dir, "--no-online", "stanza-create"})
-      .map([](const std::string&) {});
+      .transform([](const std::string&) {});
 }
 
 ScratchDirectory::ScratchDirectory(std::string directory) : path(std::move(directory)) {

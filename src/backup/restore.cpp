@@ -47,15 +47,15 @@ Result<void> set_passwords(PrivateServer& server, const std::vector<pg::Login>& 
   for (const pg::Login& role : roles) {
     auto known = server.ask(fmt::format("SELECT rolvaliduntil < now() AS expired FROM pg_roles WHERE rolname = {}",
                                         net::quote_literal(role.user)));
-    if (!known) return tl::unexpected(known.error());
+    if (!known) return std::unexpected(known.error());
     if (known->empty() || role.password.empty()) continue;  // the agents make those that are missing
     auto verifier = net::scram_verifier(role.password, role.user);
-    if (!verifier) return tl::unexpected(verifier.error());
+    if (!verifier) return std::unexpected(verifier.error());
     // The expiration time in an old backup belongs to the password that is being replaced.
     const char* validity = known->boolean(0, "expired").value_or(false) ? " VALID UNTIL 'infinity'" : "";
     auto set = server.ask(fmt::format("ALTER ROLE {} LOGIN PASSWORD {}{}", net::quote_identifier(role.user),
                                       net::quote_literal(*verifier), validity));
-    if (!set) return tl::unexpected(set.error());
+    if (!set) return std::unexpected(set.error());
   }
   return {};
 }
@@ -92,7 +92,7 @@ Result<void> reset_unusable_settings(Runner& runner, const std::string& data_dir
       return fail(Errc::denied, "with the restored data, " + fault.text);
     }
     const auto text = os::read_file(layout.auto_conf());
-    if (!text) return tl::unexpected(text.error());
+    if (!text) return std::unexpected(text.error());
     std::vector<std::string> lines = split(*text, '\n');
     std::erase_if(lines, [&](const std::string& line) { return pg::setting_in(line, fault.setting).has_value(); });
     if (auto written = os::write_atomic(layout.auto_conf(), join(lines, "\n")); !written) return written;
@@ -181,29 +181,29 @@ Result<void> restore_files(Runner& runner, const Repository& repository, const R
     preserving.ignore_mode_changes();
     done = pgbackrest(preserving, repository, arguments, kRestoreLimits, progress);
   }
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   return protect_tablespaces(order.data_dir);
 }
 
 Result<Restored> restore_server(Runner& runner, const Repository& repository, const RestoreOrder& order,
                                 const NewHome& home, const Say& say) {
   if (auto done = restore_files(runner, repository, order, say_percent(say, "restored")); !done)
-    return tl::unexpected(done.error());
+    return std::unexpected(done.error());
   say(fmt::format("{} is restored; replaying WAL", order.label));
   const os::FileSystem disk(order.data_dir);
   const auto stop = prepare_recovery(runner, repository, order, say);
-  if (!stop) return tl::unexpected(stop.error());
+  if (!stop) return std::unexpected(stop.error());
   if (order.replay_tablespaces) {
     const auto prepared = tablespaces_to_replay(runner, repository, order, *stop, say).and_then([&](const auto& found) {
       return prepare_tablespace_locations(found, home.neighbors);
     });
-    if (!prepared) return tl::unexpected(prepared.error());
+    if (!prepared) return std::unexpected(prepared.error());
     unprotect_tablespaces(order.data_dir);
   }
   PrivateServer server(runner, home.bin_dir, order.data_dir, home.socket_dir, home.roles.front().user);
   if (const auto started = server.start(kLongWork); !started) {
     const auto location = order.replay_tablespaces ? std::nullopt : refused_tablespace(server);
-    if (!location) return tl::unexpected(started.error());
+    if (!location) return std::unexpected(started.error());
     // A member that is restored in place cannot have tablespaces.
     return fail(
         Errc::denied,
@@ -214,19 +214,19 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
   unprotect_tablespaces(order.data_dir);
   const auto timeline = server.ask(
       "SELECT pg_read_file('pg_wal/' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) || '.history') AS history");
-  if (!timeline) return tl::unexpected(timeline.error());
+  if (!timeline) return std::unexpected(timeline.error());
   Restored out{server.last_transaction(), settings_in(order.data_dir),
                std::string(timeline->text(0, "history").value_or(""))};
   out.has_libraries = server.has_libraries();
-  if (auto checked = check_recovery(server, *stop, out); !checked) return tl::unexpected(checked.error());
+  if (auto checked = check_recovery(server, *stop, out); !checked) return std::unexpected(checked.error());
   // They would read from the slots of the cluster that this came from, and skip what lies in between.
   const auto disabled = server.ask("UPDATE pg_subscription SET subenabled = false WHERE subenabled RETURNING subname");
-  if (!disabled) return tl::unexpected(disabled.error());
+  if (!disabled) return std::unexpected(disabled.error());
   if (!disabled->empty()) say("restored subscriptions are disabled until ALTER SUBSCRIPTION … ENABLE");
   auto done = remove_dropped_tablespaces(server, order.data_dir);
   if (done) done = set_passwords(server, home.roles);
   if (done && !home.more_sql.empty()) {
-    done = server.ask(home.more_sql).map([&](const net::Rows& rows) {
+    done = server.ask(home.more_sql).transform([&](const net::Rows& rows) {
       for (size_t row = 0; row < rows.size(); ++row) out.warnings.emplace_back(rows.text(row, size_t{0}).value_or(""));
     });
   }
@@ -235,7 +235,7 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
   if (done) done = make_ownerless(order.data_dir);
   if (done) done = reset_unusable_settings(runner, order.data_dir, home, out.warnings);
   if (done) done = note_restored_from(order.data_dir, repository.plan.stanza);
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   return out;
 }
 

@@ -28,7 +28,7 @@ Task<Result<Ran>> run_to_end(net::Loop& loop, net::ProcessSpec& spec, const Runn
                              TimeLimits limits) {
   const BootTime deadline = loop.after(limits.total);
   auto process = net::Process::start(loop, std::move(spec));
-  if (!process) co_return tl::unexpected(process.error());
+  if (!process) co_return std::unexpected(process.error());
   os::GroupActivityMonitor activity((*process)->pid());
   BootTime active_at = loop.now();
   for (;;) {
@@ -40,7 +40,7 @@ Task<Result<Ran>> run_to_end(net::Loop& loop, net::ProcessSpec& spec, const Runn
       if (progress && !ended->success()) progress(out.output);
       co_return out;
     }
-    if (ended.error().code != Errc::timeout) co_return tl::unexpected(ended.error());
+    if (ended.error().code != Errc::timeout) co_return std::unexpected(ended.error());
     if (progress) progress((*process)->output());
     if (!limits.idle || (loop.now() >= active_at + kActivityPoll && activity.poll())) active_at = loop.now();
     const bool hangs = limits.idle && loop.now() >= active_at + *limits.idle;
@@ -55,7 +55,7 @@ Task<Result<Ran>> run_to_end(net::Loop& loop, net::ProcessSpec& spec, const Runn
 
 Task<Result<net::Rows>> ask_once(net::Loop& loop, net::PgTarget target, std::string sql, BootTime deadline) {
   net::PgConnection db(loop);
-  if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return tl::unexpected(open.error());
+  if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return std::unexpected(open.error());
   co_return co_await db.query(std::move(sql), {}, deadline);
 }
 
@@ -85,11 +85,11 @@ Result<std::string> Runner::run(std::vector<std::string> argv, TimeLimits limits
   const os::ActAsCaller caller;  // only the caller can become the cluster's user for good
   if (identity_.dropped) {
     auto user = net::find_user(identity_.user);
-    if (!user) return tl::unexpected(user.error());
+    if (!user) return std::unexpected(user.error());
     spec.run_as = std::move(*user);
   }
   auto ran = net::run_blocking(loop_, run_to_end(loop_, spec, progress, limits), loop_.after(limits.total + 10s));
-  if (!ran) return tl::unexpected(std::move(ran.error()).context(name));
+  if (!ran) return std::unexpected(std::move(ran.error()).context(name));
   if (ran->status.success()) return std::move(ran->output);
   const std::string why = problem_in(ran->output);
   return fail(Errc::invalid, fmt::format("{}: {}", name, why.empty() ? ran->status.describe() : why));

@@ -107,7 +107,7 @@ Result<Archive> parse_archive(std::string_view json) {
   for (size_t begin = json.find('"'); begin != std::string_view::npos;) {
     const size_t end = json.find('}', begin);
     auto entry = wire::parse_json_value(fmt::format("{{{}}}", json.substr(begin, end + 1 - begin)));
-    if (!entry) return tl::unexpected(std::move(entry.error()).context("pgbackrest repo-ls"));
+    if (!entry) return std::unexpected(std::move(entry.error()).context("pgbackrest repo-ls"));
     for (const auto& [path, file] : *entry->as_object()) note_file(path, file, out);
     begin = json.find('"', end);
   }

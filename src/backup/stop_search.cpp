@@ -73,8 +73,8 @@ class RouteScanner {
       result_.reached = true;
       return {};
     }
-    if (failure_) return tl::unexpected(*failure_);
-    if (reader_.error()) return tl::unexpected(*reader_.error());
+    if (failure_) return std::unexpected(*failure_);
+    if (reader_.error()) return std::unexpected(*reader_.error());
     // A segment has no record of its own if it holds only the end of a WAL switch. An earlier start passes over it.
     if (at_end_ || (index > 0 && reader_.records() == records_before)) return {};
     return fail(Errc::invalid, fmt::format("the WAL can only be read until {}: {} has an invalid record",
@@ -88,7 +88,7 @@ class RouteScanner {
       if (const auto location = reader_.created_tablespace()) locations.emplace_back(*location);
       if (reader_.end() >= end) return locations;
     }
-    if (failure_) return tl::unexpected(*failure_);
+    if (failure_) return std::unexpected(*failure_);
     return fail(Errc::invalid, "the WAL can only be read until " + format_lsn(Lsn{reader_.end()}));
   }
 
@@ -122,7 +122,7 @@ Result<StopSearch> find_stop(const WalRoute& route, const RecoveryTarget& target
                              const FetchSegment& fetch) {
   RouteScanner scanner(route, target, consistent, fetch);
   for (size_t index = first_guess(route, target), step = 1;; index -= std::min(index, step), step *= 2) {
-    if (auto scanned = scanner.scan(index); !scanned) return tl::unexpected(scanned.error());
+    if (auto scanned = scanner.scan(index); !scanned) return std::unexpected(scanned.error());
     if (scanner.result().last || index == 0) break;
   }
   StopSearch out = scanner.result();

@@ -76,7 +76,7 @@ Result<void> prepare_tablespace_locations(const std::vector<std::string>& locati
 Result<void> remove_dropped_tablespaces(PrivateServer& server, const std::string& data_dir) {
   const auto dropped = server.ask(
       "SELECT name FROM pg_ls_dir('pg_tblspc') AS name WHERE name NOT IN (SELECT oid::text FROM pg_tablespace)");
-  if (!dropped) return tl::unexpected(dropped.error());
+  if (!dropped) return std::unexpected(dropped.error());
   for (size_t row = 0; row < dropped->size(); ++row) {
     const std::string link = fmt::format("{}/pg_tblspc/{}", data_dir, dropped->text(row, "name").value_or("?"));
     if (auto removed = os::remove_tree(link); !removed) return removed;  // it follows no link

@@ -187,7 +187,7 @@ Result<WallTime> wall_clock_time(const TimeFields& fields, WallTime now, chrono:
   const int hour = fields.meridiem ? *fields.hour % 12 + *fields.meridiem : *fields.hour;
   if (hour > 23 || fields.minute > 59 || fields.second > 59 || (fields.meridiem && *fields.hour > 12))
     return fail(Errc::invalid, "there is no such time of day");
-  return resolve_date(fields, chrono::floor<chrono::days>(now + offset)).map([&](chrono::sys_days day) {
+  return resolve_date(fields, chrono::floor<chrono::days>(now + offset)).transform([&](chrono::sys_days day) {
     return WallTime(day) + chrono::hours(hour) + chrono::minutes(fields.minute) + chrono::seconds(fields.second) +
            fields.fraction;
   });
@@ -219,7 +219,7 @@ Result<WallTime> resolve_time(const TimeFields& fields, WallTime now) {
   if (fields.day_or_month_first) return fail(Errc::invalid, "the order of day and month is ambiguous");
   if (!fields.hour) return fail(Errc::invalid, "it has no time of day");
   if (const auto offset = parse_utc_offset(fields.zone, TimeSyntax::free_form))
-    return wall_clock_time(fields, now, *offset).map([&](WallTime time) { return time - *offset; });
+    return wall_clock_time(fields, now, *offset).transform([&](WallTime time) { return time - *offset; });
   // An abbreviation such as CST has several meanings. It is accepted if it is the local zone's.
   auto local = time_in_zone(local_zone, fields, now, fields.zone);
   if (local || local.error().code != Errc::not_found) return local;

@@ -5,9 +5,9 @@
 // library which throws them.
 #pragma once
 
+#include <expected>
 #include <string>
 #include <string_view>
-#include <tl/expected.hpp>
 
 namespace pgdba {
 
@@ -36,8 +36,8 @@ struct Error {
 };
 
 template <class T>
-using Result = tl::expected<T, Error>;
+using Result = std::expected<T, Error>;
 
-inline tl::unexpected<Error> fail(Errc code, std::string text) { return tl::unexpected(Error{code, std::move(text)}); }
+inline std::unexpected<Error> fail(Errc code, std::string text) { return std::unexpected(Error{code, std::move(text)}); }
 
 }  // namespace pgdba

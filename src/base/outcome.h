@@ -2,9 +2,9 @@
 // next.
 #pragma once
 
+#include <expected>
 #include <string>
 #include <string_view>
-#include <tl/expected.hpp>
 
 #include "base/error.h"
 
@@ -27,12 +27,12 @@ struct Failure {
 };
 
 template <class T>
-using Outcome = tl::expected<T, Failure>;
+using Outcome = std::expected<T, Failure>;
 
 using Done = Outcome<Exit>;
 
-inline tl::unexpected<Failure> give_up(Exit exit, std::string text, std::string next = {}) {
-  return tl::unexpected(Failure{exit, std::move(text), std::move(next)});
+inline std::unexpected<Failure> give_up(Exit exit, std::string text, std::string next = {}) {
+  return std::unexpected(Failure{exit, std::move(text), std::move(next)});
 }
 
 // The exit code that fits what a lower folder reported.

@@ -56,7 +56,7 @@ std::string ranges(const std::vector<backup::Span>& spans) {
 
 Done backup_list(CommandContext& context, const ops::BackupOptions& options) {
   const auto origin = ops::find_origin(context, options.target, options.place, false);
-  if (!origin) return tl::unexpected(origin.error());
+  if (!origin) return std::unexpected(origin.error());
   const Terminal& terminal = context.terminal;
   const backup::Catalog& catalog = origin->catalog;
   const std::string& repo = origin->repository.plan.repo;

@@ -21,7 +21,7 @@ void show_plan(const Terminal& terminal, const std::string& plan, const ops::Hol
 
 Done run_leader_change(CommandContext& context, const ops::MoveOptions& options) {
   const auto change = ops::move_leader(context, options);
-  if (!change) return tl::unexpected(change.error());
+  if (!change) return std::unexpected(change.error());
   if (const Terminal& terminal = context.terminal; terminal.structured() && !terminal.dry_run()) {
     wire::JsonValue out;
     out.set("schema_version", 1).set("from", change->from).set("to", change->to);
@@ -50,17 +50,17 @@ Table holders_table(const std::vector<ops::Holder>& holders) {
 
 Done run_recover(CommandContext& context, const ops::RecoverOptions& options) {
   auto begun = ops::ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   ops::ClusterAction& action = **begun;
   Terminal& terminal = context.terminal;
   const auto told = terminal.dry_run() ? ops::fetch_recovery(action) : ops::await_positions(action);
-  if (!told) return tl::unexpected(told.error());
+  if (!told) return std::unexpected(told.error());
   const std::string leads = told->text("leader");
   if (!leads.empty()) return ops::nothing_to_recover(action, leads, options.leader);
   const std::vector<ops::Holder> holders = ops::read_holders(*told);
   terminal.say(holders_table(holders).render(terminal));
   auto chosen = ops::choose_leader(holders, options.leader, action.target.flag());
-  if (!chosen) return tl::unexpected(chosen.error());
+  if (!chosen) return std::unexpected(chosen.error());
   const ops::Holder& leader = **chosen;
   const std::string cost = ops::possible_cost(holders, leader) + ops::missing_members_warning(*told);
   const std::string upto = fmt::format("with its data up to {}", format_lsn(*leader.lsn));
@@ -69,12 +69,12 @@ Done run_recover(CommandContext& context, const ops::RecoverOptions& options) {
     return Exit::done;
   }
   if (auto sure = terminal.confirm(fmt::format("Make {} the leader, {}?{}", leader.name, upto, cost)); !sure) {
-    return tl::unexpected(sure.error());
+    return std::unexpected(sure.error());
   }
   if (terminal.options().yes && !cost.empty())
     terminal.say(fmt::format("{} will become the leader.{}", leader.name, cost));
   const auto after = ops::let_lead(action, leader, options.timeout_s);
-  if (!after) return tl::unexpected(after.error());
+  if (!after) return std::unexpected(after.error());
   if (terminal.structured()) {
     wire::JsonValue out;
     out.set("schema_version", 1).set("leader", after->leader).set("seconds", terminal.elapsed_seconds());
@@ -86,9 +86,9 @@ Done run_recover(CommandContext& context, const ops::RecoverOptions& options) {
 
 Done config_show(CommandContext& context, const ops::ConfigOptions& options) {
   auto begun = ops::ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   auto text = (*begun)->fetch_config();
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   auto value = wire::parse_json_value(*text);
   if (!value) return give_up(Exit::failed, value.error().text);
   // Text output is the settings as YAML, which `config set --file` accepts. JSON output has the usual envelope.

@@ -41,7 +41,7 @@ wire::JsonValue app_access_json(const Terminal& terminal, const std::string& nam
 template <auto operation>
 Done print_app_access(CommandContext& context, const AppArguments& options) {
   const Outcome<ops::AppAccess> access = operation(context, options);
-  if (!access) return tl::unexpected(access.error());
+  if (!access) return std::unexpected(access.error());
   const Terminal& terminal = context.terminal;
   if (terminal.dry_run()) return Exit::done;
   std::string text = fmt::format("database     {}\n", options.name);
@@ -68,13 +68,13 @@ Done print_app_access(CommandContext& context, const AppArguments& options) {
     terminal.say(
         fmt::format("Copy the CA certificate {} to the application's host, and set sslrootcert to its path there.",
                     access->ca_file));
-  if (access->unverified) return tl::unexpected(*access->unverified);
+  if (access->unverified) return std::unexpected(*access->unverified);
   return Exit::done;
 }
 
 Done print_app_url(CommandContext& context, const AppArguments& options) {
   const auto access = ops::app_url(context, options);
-  if (!access) return tl::unexpected(access.error());
+  if (!access) return std::unexpected(access.error());
   const ops::AppLogin& login = access->logins.front();
   const std::string& url = options.jdbc ? login.jdbc_url : options.replica ? login.replica_url : login.url;
   if (url.empty())
@@ -92,7 +92,7 @@ Done print_app_url(CommandContext& context, const AppArguments& options) {
 
 Done print_app_list(CommandContext& context, const AppArguments& options) {
   const auto apps = ops::app_list(context, options);
-  if (!apps) return tl::unexpected(apps.error());
+  if (!apps) return std::unexpected(apps.error());
   using State = ops::AppRoleState;
   wire::JsonValue items = wire::JsonValue::list();
   Table table({"NAME", "READ-ONLY ROLE", "STATE"});

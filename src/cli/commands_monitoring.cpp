@@ -41,7 +41,7 @@ Done change_monitoring(CommandContext& context, const deploy::NodeOptions& optio
 
 Done show_scrape_config(CommandContext& context, const deploy::NodeOptions& options) {
   const auto config = deploy::scrape_config(options);
-  if (!config) return tl::unexpected(config.error());
+  if (!config) return std::unexpected(config.error());
   print_scrape_config(context.terminal, *config, Exit::done);
   return Exit::done;
 }

@@ -13,7 +13,7 @@ using Command = std::function<Done(CommandContext&, const deploy::NodeOptions&)>
 template <auto operation>
 Done print_join_command(CommandContext& context, const deploy::NodeOptions& options) {
   const Outcome<std::string> line = operation(context, options);
-  if (!line) return tl::unexpected(line.error());
+  if (!line) return std::unexpected(line.error());
   if (!line->empty()) context.terminal.data(*line + "\n");
   return Exit::done;
 }

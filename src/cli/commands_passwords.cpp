@@ -10,7 +10,7 @@ namespace {
 
 Done run_rotate_passwords(CommandContext& context, const ops::RotatePasswordsOptions& options) {
   const auto result = ops::rotate_passwords(context, options);
-  if (!result) return tl::unexpected(result.error());
+  if (!result) return std::unexpected(result.error());
   if (const Terminal& terminal = context.terminal; terminal.structured() && !terminal.dry_run()) {
     wire::JsonValue out;
     out.set("schema_version", 1).set("generation", result->generation).set("resumed", result->resumed);

@@ -10,7 +10,7 @@ namespace {
 
 Done run_cluster_role(CommandContext& context, const ops::ClusterRoleOptions& options) {
   const auto result = ops::change_cluster_role(context, options);
-  if (!result) return tl::unexpected(result.error());
+  if (!result) return std::unexpected(result.error());
   if (const Terminal& terminal = context.terminal; terminal.structured() && !terminal.dry_run()) {
     wire::JsonValue out;
     out.set("schema_version", 1).set("changed", result->changed).set("leader", result->leader);

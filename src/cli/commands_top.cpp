@@ -44,12 +44,12 @@ void print_activity(const Terminal& terminal, ops::Activity activity, size_t lim
 
 Done run_top(CommandContext& context, const TopArguments& arguments) {
   auto sampler = ops::ActivitySampler::open(context, arguments);
-  if (!sampler) return tl::unexpected(sampler.error());
+  if (!sampler) return std::unexpected(sampler.error());
   const Terminal& terminal = context.terminal;
   const bool full_screen = !arguments.once && terminal.tty_out() && terminal.table();
   for (bool first = true;; first = false) {
     auto activity = sampler->sample();
-    if (!activity && first) return tl::unexpected(activity.error());
+    if (!activity && first) return std::unexpected(activity.error());
     if (full_screen) terminal.data("\x1b[H\x1b[2J");
     if (activity) {
       print_activity(terminal, std::move(*activity), arguments.limit, full_screen);

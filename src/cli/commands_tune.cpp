@@ -61,7 +61,7 @@ Done run_tune(CommandContext& context, const ops::TuneOptions& options) {
   const Terminal& terminal = context.terminal;
   const auto plan =
       ops::config_tune(context, options, [&](const ops::TunePlan& planned) { print_tune_plan(terminal, planned); });
-  if (!plan) return tl::unexpected(plan.error());
+  if (!plan) return std::unexpected(plan.error());
   if (terminal.structured()) terminal.show(tune_json(*plan, terminal.dry_run()));
   if (plan->changes().empty() && !plan->create_extension) {
     terminal.say("nothing to change");

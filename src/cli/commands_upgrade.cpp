@@ -14,7 +14,7 @@ Done run_upgrade(CommandContext& context, const ops::UpgradeOptions& options) {
     return give_up(Exit::usage, "one of --to, --pg-bin-dir, --finish and --rollback is required",
                    "pgdba cluster upgrade --help");
   const auto summary = ops::upgrade(context, options);
-  if (!summary) return tl::unexpected(summary.error());
+  if (!summary) return std::unexpected(summary.error());
   if (!context.terminal.structured()) {
     if (!summary->plan.empty()) context.terminal.data(summary->plan + "\n");
     return Exit::done;

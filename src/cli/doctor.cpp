@@ -80,7 +80,7 @@ std::string doctor_text(const Terminal& terminal, const Target& target, const op
 
 Done doctor(CommandContext& context, const DoctorOptions& options) {
   const auto found = deploy::find_deployment(context, options.target);
-  if (!found) return tl::unexpected(found.error());
+  if (!found) return std::unexpected(found.error());
   const Deployment& deployment = **found;
   const Target& target = deployment.target();
   const os::ActAs act(deployment.identity());
@@ -119,7 +119,7 @@ Done run_report(CommandContext& context, const ops::ReportOptions& options) {
             {"doctor.json", wire::format_json_value(doctor_json(target, seen, findings)), ops::Part::Kind::json},
             {"doctor.txt", doctor_text(Terminal({.colour = Colour::never}), target, seen, findings)}};
       });
-  if (!written) return tl::unexpected(written.error());
+  if (!written) return std::unexpected(written.error());
   context.terminal.data(written->path + "\n");
   context.terminal.say(
       fmt::format("{} files, {}, without passwords. The report contains host, database and role names: tar -tzf {}",

@@ -25,10 +25,10 @@ std::string shell_quoted(std::string_view text) {
 
 Done env(CommandContext& context, const EnvOptions& options) {
   const auto found = deploy::find_deployment(context, options.target);
-  if (!found) return tl::unexpected(found.error());
+  if (!found) return std::unexpected(found.error());
   const Target& target = (*found)->target();
   const auto connections = (*found)->connections();
-  if (!connections) return tl::unexpected(connections.error());
+  if (!connections) return std::unexpected(connections.error());
 
   deploy::Variables variables;
   const auto add = [&](const deploy::Variables& more) { variables.insert(variables.end(), more.begin(), more.end()); };

@@ -8,7 +8,7 @@ namespace pgdba::cli {
 
 Done history(CommandContext& context, const deploy::TargetOptions& target) {
   auto action = ops::ClusterAction::begin(context, target);
-  if (!action) return tl::unexpected(action.error());
+  if (!action) return std::unexpected(action.error());
   Terminal& terminal = context.terminal;
   Table table({"TL", "LSN", "TIME", "NEW LEADER", "REASON"});
   wire::JsonValue lines = wire::JsonValue::list();

@@ -6,7 +6,7 @@ namespace pgdba::cli {
 
 Done list(CommandContext& context) {
   auto known = deploy::list_clusters(context);
-  if (!known) return tl::unexpected(known.error());
+  if (!known) return std::unexpected(known.error());
   Terminal& terminal = context.terminal;
   wire::JsonValue clusters = wire::JsonValue::list();
   Table table({"NAME", "KIND", "SCOPE", "WHERE"});

@@ -41,14 +41,14 @@ void print_log_lines(const Terminal& terminal, const std::vector<std::string>& s
 
 Done logs(CommandContext& context, const deploy::LogsOptions& options) {
   const auto found = deploy::find_deployment(context, options.target);
-  if (!found) return tl::unexpected(found.error());
+  if (!found) return std::unexpected(found.error());
   const os::ActAs act((*found)->identity());
   const auto sources = (*found)->log_sources(options.sources);
-  if (!sources) return tl::unexpected(sources.error());
+  if (!sources) return std::unexpected(sources.error());
   deploy::LogsOptions selected = options;
   selected.sources = *sources;
   const auto print = [&](const std::vector<deploy::LogLine>& lines) { print_log_lines(context.terminal, *sources, lines); };
-  return (*found)->read_logs(selected, print).map([] { return Exit::done; });
+  return (*found)->read_logs(selected, print).transform([] { return Exit::done; });
 }
 
 }  // namespace pgdba::cli

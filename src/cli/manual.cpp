@@ -63,7 +63,7 @@ Outcome<ManualCommand> describe_program(net::Loop& loop, const std::string& name
   net::ProcessSpec spec;
   spec.argv = {"/proc/self/exe", name, "--help"};
   auto ran = net::run_blocking(loop, net::run_process(loop, std::move(spec), loop.after(10s)), loop.after(11s));
-  if (!ran) return tl::unexpected(as_failure(ran.error()));
+  if (!ran) return std::unexpected(as_failure(ran.error()));
   if (!ran->status.success()) return give_up(Exit::failed, fmt::format("{} --help {}", name, ran->status.describe()));
   ManualCommand out;
   out.path = "pgdba " + name;
@@ -81,7 +81,7 @@ Outcome<ManualCommand> describe_program(net::Loop& loop, const std::string& name
 Outcome<void> write_text(const std::string& path, const std::string& text) {
   std::error_code error;
   std::filesystem::create_directories(std::filesystem::path(path).parent_path(), error);
-  if (auto done = os::write_atomic(path, text, 0644, false); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = os::write_atomic(path, text, 0644, false); !done) return std::unexpected(as_failure(done.error()));
   return {};
 }
 
@@ -89,7 +89,7 @@ Done write_manual(CommandContext& context, const CLI::App& app, const std::strin
   std::vector<ManualCommand> all = describe(app);
   for (const auto& [name, about] : kServiceCommands) {
     auto program = describe_program(context.loop, name, about);
-    if (!program) return tl::unexpected(program.error());
+    if (!program) return std::unexpected(program.error());
     all.front().commands.emplace_back(name);
     all.push_back(std::move(*program));
   }
@@ -102,7 +102,7 @@ Done write_manual(CommandContext& context, const CLI::App& app, const std::strin
     files.emplace_back(fmt::format("man/{}.1", name), man_page(command, all));
   }
   for (const auto& [name, text] : files) {
-    if (auto done = write_text(fmt::format("{}/{}", directory, name), text); !done) return tl::unexpected(done.error());
+    if (auto done = write_text(fmt::format("{}/{}", directory, name), text); !done) return std::unexpected(done.error());
   }
   return Exit::done;
 }

@@ -26,7 +26,7 @@ void print_etcd_quorum(const Terminal& terminal, const deploy::EtcdQuorum& quoru
 
 Done node_list(CommandContext& context, const deploy::NodeOptions& options) {
   const auto node = deploy::list_servers(context, options);
-  if (!node) return tl::unexpected(node.error());
+  if (!node) return std::unexpected(node.error());
   const bool human = context.terminal.table();  // scripts depend on the TSV headers
   Table table({"server", "address", "postgresql", "etcd", human ? "issues tokens" : "lets join",
                human ? "certificate expires" : "certificate until"});
@@ -63,7 +63,7 @@ Done node_list(CommandContext& context, const deploy::NodeOptions& options) {
 
 Done node_status(CommandContext& context, const deploy::NodeOptions& options) {
   const auto node = deploy::server_status(context, options);
-  if (!node) return tl::unexpected(node.error());
+  if (!node) return std::unexpected(node.error());
   const auto utc = [](std::optional<WallTime> time) { return time ? std::optional(format_utc(*time)) : std::nullopt; };
   wire::JsonValue out;
   out.set("cluster", node->cluster)

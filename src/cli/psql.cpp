@@ -129,9 +129,9 @@ void enable_keepalives(std::vector<std::string>& arguments) {
 
 Done psql(CommandContext& context, const PsqlOptions& options) {
   const auto found = deploy::find_deployment(context, options.target);
-  if (!found) return tl::unexpected(found.error());
+  if (!found) return std::unexpected(found.error());
   auto launch = (*found)->psql(context);
-  if (!launch) return tl::unexpected(launch.error());
+  if (!launch) return std::unexpected(launch.error());
   if (!launch->warning.empty() && context.terminal.interactive() && ::isatty(STDERR_FILENO) != 0) context.terminal.warn(launch->warning);
   const std::string own = launch->bin_dir + "/psql";
   const std::string program = !launch->bin_dir.empty() && may_run(own) ? own : "psql";
@@ -140,7 +140,7 @@ Done psql(CommandContext& context, const PsqlOptions& options) {
   const bool selects_roles = pg_has(major, PgFeature::session_attrs_primary_standby);
   const bool lists_replicas = options.replica && !standby && !selects_roles;
   if (lists_replicas) {
-    if (auto found_replica = keep_replicas(context, **found, launch->connections.members); !found_replica) return tl::unexpected(found_replica.error());
+    if (auto found_replica = keep_replicas(context, **found, launch->connections.members); !found_replica) return std::unexpected(found_replica.error());
   }
   for (const auto& [name, value] : launch->connections.libpq_variables()) ::setenv(name.c_str(), value.c_str(), 1);
   // "read-write" rejects a primary with default_transaction_read_only, but libpq 13 has no other value.

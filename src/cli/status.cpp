@@ -57,7 +57,7 @@ Done status(CommandContext& context, const StatusOptions& options) {
   const auto found = deploy::find_deployment(context, options.target);
   if (!found) {
     // A monitoring system must not take "no such cluster" for a warning.
-    if (!options.check) return tl::unexpected(found.error());
+    if (!options.check) return std::unexpected(found.error());
     context.terminal.data("PGDBA UNKNOWN - " + found.error().text + "\n");
     return static_cast<Exit>(3);
   }

@@ -32,7 +32,7 @@ bool open_browser(std::string url) {
 
 Done ui(CommandContext& context, const UiOptions& options) {
   auto action = ops::ClusterAction::begin(context, options.target);
-  if (!action) return tl::unexpected(action.error());
+  if (!action) return std::unexpected(action.error());
   const std::string url = member_to_watch((*action)->before) + "/ui";
   (*action)->act.reset();  // the browser is the caller's
   const Terminal& terminal = context.terminal;

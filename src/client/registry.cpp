@@ -82,11 +82,11 @@ Outcome<std::vector<Registered>> Registry::read() const {
   auto text = os::read_file(file());
   if (!text) {
     if (text.error().code == Errc::not_found) return std::vector<Registered>{};
-    return tl::unexpected(as_failure(text.error()));
+    return std::unexpected(as_failure(text.error()));
   }
   auto json = wire::parse_json_value(*text);
   if (auto known = json ? check_format(file(), json->integer("schema_version")) : Result<void>{}; !known)
-    return tl::unexpected(as_failure(known.error()));
+    return std::unexpected(as_failure(known.error()));
   const auto* clusters = json ? (*json)["clusters"].as_list() : nullptr;
   if (!clusters) {
     return give_up(
@@ -102,11 +102,11 @@ Outcome<std::vector<Registered>> Registry::read() const {
 Outcome<void> Registry::change(const std::function<Outcome<void>(std::vector<Registered>&)>& change) const {
   os::ActAsCaller caller;
   if (auto done = os::make_private_folder(folder_); !done)
-    return tl::unexpected(as_failure(done.error(), "set HOME to a directory that this user can write to"));
+    return std::unexpected(as_failure(done.error(), "set HOME to a directory that this user can write to"));
   auto lock = os::FileLock::take(folder_ + "/clusters.lock", 10s);
-  if (!lock) return tl::unexpected(as_failure(lock.error()));
+  if (!lock) return std::unexpected(as_failure(lock.error()));
   auto entries = read();
-  if (!entries) return tl::unexpected(entries.error());
+  if (!entries) return std::unexpected(entries.error());
   std::vector<Registered> before = *entries;
   if (auto done = change(*entries); !done) return done;
   if (*entries == before) return {};
@@ -115,7 +115,7 @@ Outcome<void> Registry::change(const std::function<Outcome<void>(std::vector<Reg
   for (const Registered& entry : *entries) clusters.add(to_json(entry));
   json.set("schema_version", kFormat).set("clusters", std::move(clusters));
   auto done = os::write_atomic(file(), wire::format_json_value(json) + "\n");
-  if (!done) return tl::unexpected(as_failure(done.error()));
+  if (!done) return std::unexpected(as_failure(done.error()));
   return {};
 }
 
@@ -133,7 +133,7 @@ Outcome<bool> Registry::remove(const std::string& name) const {
     found = std::erase_if(entries, [&](const Registered& other) { return other.name == name; }) > 0;
     return {};
   });
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   return found;
 }
 
@@ -145,7 +145,7 @@ Outcome<Credentials> Registry::credentials(const std::string& cluster) const {
   auto text = os::read_file(credentials_file());
   if (!text) {
     if (text.error().code == Errc::not_found) return Credentials{};
-    return tl::unexpected(as_failure(text.error()));
+    return std::unexpected(as_failure(text.error()));
   }
   struct stat info {};
   if (::stat(credentials_file().c_str(), &info) == 0 && (info.st_mode & 077) != 0) {

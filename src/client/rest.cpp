@@ -14,7 +14,7 @@ Rest::Rest(net::Loop& loop, Credentials credentials, std::shared_ptr<net::TlsCon
 
 Task<Result<net::Response>> Rest::send(Call call, BootTime deadline) {
   auto url = net::parse_url(call.url);
-  if (!url) co_return tl::unexpected(url.error());
+  if (!url) co_return std::unexpected(url.error());
   net::Request request;
   request.method = call.method;
   request.body = std::move(call.body);

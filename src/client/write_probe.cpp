@@ -37,7 +37,7 @@ Task<Result<void>> connect_and_write(net::Loop& loop, net::PgTarget target, Boot
   auto connected = co_await log_in_to(db, std::move(target), deadline);
   if (!connected) co_return connected;
   auto rows = co_await db.query(probe_write(first_major), {}, deadline);
-  if (!rows) co_return tl::unexpected(rows.error());
+  if (!rows) co_return std::unexpected(rows.error());
   if (!wrote(rows)) co_return fail(Errc::unavailable, "the node is a standby");
   co_return Result<void>{};
 }
@@ -47,7 +47,7 @@ Task<Result<void>> connect_and_read(net::Loop& loop, net::PgTarget target, BootT
   auto connected = co_await log_in_to(db, std::move(target), deadline);
   if (!connected) co_return connected;
   const auto rows = co_await db.query("SELECT 1", {}, deadline);
-  co_return rows.map([](const net::Rows&) {});
+  co_return rows.transform([](const net::Rows&) {});
 }
 
 Task<Result<void>> connect_only(net::Loop& loop, net::PgTarget target, BootTime deadline) {

@@ -14,7 +14,7 @@ namespace {
 
 constexpr std::string_view kUser = "$username";
 
-tl::unexpected<Error> bad(std::string text) {
+std::unexpected<Error> bad(std::string text) {
   return fail(Errc::invalid, std::move(text));
 }
 

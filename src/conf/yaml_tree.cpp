@@ -212,7 +212,7 @@ std::optional<Problem> bad_byte(std::string_view text) {
   return std::nullopt;
 }
 
-tl::unexpected<Error> failed(const std::string& name, int line, std::string_view what) {
+std::unexpected<Error> failed(const std::string& name, int line, std::string_view what) {
   return fail(Errc::invalid, line > 0 ? fmt::format("{}:{}: {}", name, line, what) : fmt::format("{}: {}", name, what));
 }
 
@@ -352,7 +352,7 @@ void merge(YamlNode& base, YamlNode over) {
 Result<std::string> yaml_to_json(const YamlSource& source) {
   std::vector<std::string> warnings;
   auto node = parse_yaml(source, warnings);
-  if (!node) return tl::unexpected(node.error());
+  if (!node) return std::unexpected(node.error());
   return to_json(*node);
 }
 

@@ -94,7 +94,7 @@ Task<Calls::Outcome> Calls::exchange(Self self, size_t endpoint, Connection conn
     co_return failed(code, header.error().text, code != Errc::timeout);
   }
   if (auto ok = self->endpoints.check(endpoint, *header, backing, before, nobody_better); !ok) {
-    co_return Outcome{tl::unexpected(ok.error()), false, used_token};
+    co_return Outcome{std::unexpected(ok.error()), false, used_token};
   }
   self->endpoints.succeeded(endpoint, self->loop.now(), backing != Backing::memory);
   co_return Outcome{sent_at, true, used_token};
@@ -102,10 +102,10 @@ Task<Calls::Outcome> Calls::exchange(Self self, size_t endpoint, Connection conn
 
 Task<Result<void>> Calls::probe(Self self, size_t endpoint, BootTime limit) {
   auto connection = co_await connect(self, endpoint, limit);
-  if (!connection) co_return tl::unexpected(connection.error());
+  if (!connection) co_return std::unexpected(connection.error());
   Decode decode = [](const std::string& body) -> Result<etcd::Header> {
     auto parsed = etcd::parse_range(body);
-    if (!parsed) return tl::unexpected(parsed.error());
+    if (!parsed) return std::unexpected(parsed.error());
     return parsed->header;
   };
   net::Request request = self->request("/v3/kv/range", etcd::format_range(std::string_view("\0", 1), false, false));
@@ -113,14 +113,14 @@ Task<Result<void>> Calls::probe(Self self, size_t endpoint, BootTime limit) {
       co_await exchange(self, endpoint, std::move(*connection), std::move(request), decode, Backing::quorum, false, limit);
   // Who may not read that key hears so only after the quorum was asked.
   if (outcome.result || outcome.result.error().code == Errc::denied) co_return Result<void>();
-  co_return tl::unexpected(outcome.result.error());
+  co_return std::unexpected(outcome.result.error());
 }
 
 Task<Result<void>> Calls::authenticate(Self self, size_t endpoint, std::string stale, BootTime limit) {
   if (self->options.user.empty()) co_return fail(Errc::denied, "etcd requires a user name and password");
   if (self->token != stale) co_return Result<void>();  // somebody else got a new one meanwhile
   auto connection = co_await connect(self, endpoint, limit);
-  if (!connection) co_return tl::unexpected(connection.error());
+  if (!connection) co_return std::unexpected(connection.error());
   self->token.clear();
   net::Request request = self->request("/v3/auth/authenticate",
                                        etcd::format_authenticate(self->options.user, self->options.password.reveal()));
@@ -156,7 +156,7 @@ Task<Result<BootTime>> Calls::read(Self self, std::string path, std::string body
       BootTime limit = std::min(deadline, now + self->options.hedge_after * (1 << std::min(round, 4)));
       if (self->token.empty() && !self->options.user.empty() && !logged_in) {
         auto login = co_await authenticate(self, endpoint, "", login_limit(*self, round, deadline));
-        if (!login && login.error().code == Errc::denied) co_return tl::unexpected(login.error());
+        if (!login && login.error().code == Errc::denied) co_return std::unexpected(login.error());
         if (!login) {
           last = login.error();
           self->endpoints.failed(endpoint, self->loop.now(), last);
@@ -179,11 +179,11 @@ Task<Result<BootTime>> Calls::read(Self self, std::string path, std::string body
       if (outcome.answered && last.code == Errc::denied && !self->options.user.empty() &&
           !std::exchange(logged_in, true)) {
         auto renewed = co_await authenticate(self, endpoint, outcome.token, login_limit(*self, round, deadline));
-        if (!renewed) co_return tl::unexpected(renewed.error());
+        if (!renewed) co_return std::unexpected(renewed.error());
         break;  // and once more from the start
       }
       bool final = outcome.answered && (last.code == Errc::denied || last.code == Errc::not_found || last.code == Errc::invalid);
-      if (final) co_return tl::unexpected(last);
+      if (final) co_return std::unexpected(last);
       self->endpoints.failed(endpoint, self->loop.now(), last);
     }
     if (self->endpoints.all_foreign()) co_return fail(Errc::conflict, "the endpoints now belong to a different etcd cluster");
@@ -204,7 +204,7 @@ Task<Result<BootTime>> Calls::write(Self self, std::string path, std::string bod
       BootTime limit = std::min(deadline, now + self->options.hedge_after * (1 << std::min(round, 4)));
       if (self->token.empty() && !self->options.user.empty() && !logged_in) {
         auto login = co_await authenticate(self, endpoint, "", login_limit(*self, round, deadline));
-        if (!login && login.error().code == Errc::denied) co_return tl::unexpected(login.error());
+        if (!login && login.error().code == Errc::denied) co_return std::unexpected(login.error());
         if (!login) {
           last = login.error();
           self->endpoints.failed(endpoint, self->loop.now(), last);
@@ -238,15 +238,15 @@ Task<Result<BootTime>> Calls::write(Self self, std::string path, std::string bod
           self->endpoints.failed(endpoint, self->loop.now(), last);
           continue;
         case Errc::denied: {
-          if (self->options.user.empty() || std::exchange(logged_in, true)) co_return tl::unexpected(last);
+          if (self->options.user.empty() || std::exchange(logged_in, true)) co_return std::unexpected(last);
           auto renewed = co_await authenticate(self, endpoint, outcome.token, login_limit(*self, round, deadline));
-          if (!renewed) co_return tl::unexpected(renewed.error());
+          if (!renewed) co_return std::unexpected(renewed.error());
           break;
         }
         case Errc::timeout:
           if (!(outcome.answered && self->no_space)) self->endpoints.failed(endpoint, self->loop.now(), last);
-          co_return tl::unexpected(last);
-        default: co_return tl::unexpected(last);
+          co_return std::unexpected(last);
+        default: co_return std::unexpected(last);
       }
       break;  // logged in: once more from the start
     }

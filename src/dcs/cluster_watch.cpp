@@ -101,7 +101,7 @@ Task<Result<void>> ClusterWatch::read(BootTime deadline) {
       }
     }
     failed(range.error(), "reading the cluster state");
-    co_return tl::unexpected(std::move(range.error()));
+    co_return std::unexpected(std::move(range.error()));
   }
 }
 

@@ -17,7 +17,7 @@ template <class T>
 Calls::Decode keep(Result<T> (*parse)(std::string_view), std::shared_ptr<T> out) {
   return [parse, out](const std::string& body) -> Result<Header> {
     auto parsed = parse(body);
-    if (!parsed) return tl::unexpected(parsed.error());
+    if (!parsed) return std::unexpected(parsed.error());
     *out = std::move(*parsed);
     return out->header;
   };
@@ -59,16 +59,16 @@ class EtcdStore final : public Store {
     std::string body = etcd::format_range(prefix, true, read == Read::serializable);
     auto done = co_await Calls::read(calls, "/v3/kv/range", std::move(body), keep(etcd::parse_range, out),
                                       read == Read::linearizable ? Backing::quorum : Backing::memory, deadline);
-    if (!done) co_return tl::unexpected(done.error());
+    if (!done) co_return std::unexpected(done.error());
     co_return std::move(*out);
   }
 
   static Task<Result<TxnResult>> txn_of(Self calls, Txn txn, BootTime deadline) {
     auto body = etcd::format_txn(txn);
-    if (!body) co_return tl::unexpected(body.error());
+    if (!body) co_return std::unexpected(body.error());
     auto out = std::make_shared<TxnResult>();
     auto done = co_await Calls::write(calls, "/v3/kv/txn", std::move(*body), keep(etcd::parse_txn, out), deadline);
-    if (!done) co_return tl::unexpected(done.error());
+    if (!done) co_return std::unexpected(done.error());
     const auto adds = [](const Op& op) { return op.kind == Op::Kind::put; };
     if (out->succeeded && std::ranges::any_of(txn.then_ops, adds)) calls->no_space = false;
     co_return std::move(*out);
@@ -79,7 +79,7 @@ class EtcdStore final : public Store {
     std::string body = etcd::format_lease_grant(ttl.count(), 0);
     Calls::Decode decode = keep(etcd::parse_lease_grant, out);
     auto done = co_await Calls::write(calls, "/v3/lease/grant", std::move(body), std::move(decode), deadline);
-    if (!done) co_return tl::unexpected(done.error());
+    if (!done) co_return std::unexpected(done.error());
     calls->no_space = false;
     co_return LeaseGrant{out->header, out->id, std::chrono::seconds(out->ttl_s)};
   }
@@ -89,7 +89,7 @@ class EtcdStore final : public Store {
     Calls::Decode decode = keep(etcd::parse_lease_keepalive, out);
     std::string body = etcd::format_lease_keepalive(id);
     auto done = co_await Calls::read(calls, "/v3/lease/keepalive", std::move(body), std::move(decode), Backing::lease, deadline);
-    if (!done && done.error().code != Errc::not_found) co_return tl::unexpected(done.error());
+    if (!done && done.error().code != Errc::not_found) co_return std::unexpected(done.error());
     KeepAlive alive;
     alive.header = out->header;
     alive.ttl = std::chrono::seconds(done ? std::max<int64_t>(out->ttl_s, 0) : 0);
@@ -106,7 +106,7 @@ class EtcdStore final : public Store {
     };
     std::string body = etcd::format_lease_revoke(id);
     auto done = co_await Calls::write(calls, "/v3/lease/revoke", std::move(body), std::move(decode), deadline);
-    if (!done) co_return tl::unexpected(done.error());
+    if (!done) co_return std::unexpected(done.error());
     co_return *out;
   }
 
@@ -114,12 +114,12 @@ class EtcdStore final : public Store {
     auto out = std::make_shared<std::vector<Member>>();
     Calls::Decode decode = [out](const std::string& body) -> Result<Header> {
       auto parsed = etcd::parse_members(body);
-      if (!parsed) return tl::unexpected(parsed.error());
+      if (!parsed) return std::unexpected(parsed.error());
       *out = std::move(*parsed);
       return etcd::parse_header_only(body);
     };
     auto done = co_await Calls::read(calls, "/v3/cluster/member/list", "{}", std::move(decode), Backing::memory, deadline);
-    if (!done) co_return tl::unexpected(done.error());
+    if (!done) co_return std::unexpected(done.error());
     co_return std::move(*out);
   }
 
@@ -134,7 +134,7 @@ Result<std::unique_ptr<Store>> make_etcd_store(net::Loop& loop, EtcdOptions opti
   bool tls = !options.srv_domain.empty();
   for (const std::string& text : options.endpoints) {
     auto url = net::parse_url(text);
-    if (!url) return tl::unexpected(std::move(url.error()).context("etcd endpoint"));
+    if (!url) return std::unexpected(std::move(url.error()).context("etcd endpoint"));
     tls = tls || url->tls;
     urls.push_back(std::move(*url));
   }
@@ -142,7 +142,7 @@ Result<std::unique_ptr<Store>> make_etcd_store(net::Loop& loop, EtcdOptions opti
   std::shared_ptr<net::TlsClient> client;
   if (tls) {
     auto made = net::TlsClient::make(options.tls);
-    if (!made) return tl::unexpected(std::move(made.error()).context("TLS to etcd"));
+    if (!made) return std::unexpected(std::move(made.error()).context("TLS to etcd"));
     client = std::move(*made);
   }
   auto calls = std::make_shared<Calls>(loop, std::move(options), std::move(urls), std::move(client));

@@ -29,7 +29,7 @@ Task<Result<std::string>> fetch(Self calls, net::Url url, std::string method, st
                                 bool with_token = false) {
   auto connection = calls->connection_to(url);
   const BootTime limit = calls->loop.after(kAddressTimeout);
-  if (auto connected = co_await connection->connect(limit); !connected) co_return tl::unexpected(connected.error());
+  if (auto connected = co_await connection->connect(limit); !connected) co_return std::unexpected(connected.error());
   net::Request request;
   request.method = std::move(method);
   request.target = std::move(path);
@@ -39,7 +39,7 @@ Task<Result<std::string>> fetch(Self calls, net::Url url, std::string method, st
   }
   if (with_token && !calls->token.empty()) request.headers.emplace_back("Authorization", calls->token);
   auto answer = co_await connection->request(std::move(request), limit);
-  if (!answer) co_return tl::unexpected(answer.error());
+  if (!answer) co_return std::unexpected(answer.error());
   if (answer->status != 200) co_return fail(Errc::unavailable, "HTTP status " + std::to_string(answer->status));
   co_return std::move(answer->body);
 }
@@ -48,13 +48,13 @@ Task<Result<std::vector<Member>>> list_members(Self calls) {
   auto out = std::make_shared<std::vector<Member>>();
   Calls::Decode decode = [out](const std::string& body) -> Result<etcd::Header> {
     auto parsed = etcd::parse_members(body);
-    if (!parsed) return tl::unexpected(parsed.error());
+    if (!parsed) return std::unexpected(parsed.error());
     *out = std::move(*parsed);
     return etcd::parse_header_only(body);
   };
   auto done = co_await Calls::read(calls, "/v3/cluster/member/list", "{}", std::move(decode), Backing::memory,
                                    calls->loop.after(kSoon));
-  if (!done) co_return tl::unexpected(done.error());
+  if (!done) co_return std::unexpected(done.error());
   co_return std::move(*out);
 }
 
@@ -223,7 +223,7 @@ Task<MemberHealth> look_at(Self calls, Member member) {
   for (size_t i = 0; i < calls->endpoints.size(); ++i) {
     if (calls->endpoints.at(i).member != member.id || calls->endpoints.at(i).left_out) continue;
     auto body = co_await fetch_status(calls, calls->endpoints.at(i).url, member.id);
-    auto status = body ? etcd::parse_status(*body) : Result<etcd::Status>(tl::unexpected(body.error()));
+    auto status = body ? etcd::parse_status(*body) : Result<etcd::Status>(std::unexpected(body.error()));
     out.answers = status && status->leader != 0;
     out.leads = status && status->leader == member.id;
     if (*out.answers) break;

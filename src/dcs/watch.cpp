@@ -81,7 +81,7 @@ class Stream {
   Result<void> message(std::string_view text) {
     if (text.empty()) return {};
     auto parsed = etcd::parse_watch_message(text);
-    if (!parsed) return tl::unexpected(parsed.error());
+    if (!parsed) return std::unexpected(parsed.error());
     etcd::WatchMessage& news = *parsed;
     if (auto ok = state_->calls->endpoints.check(endpoint_, news.header, Backing::memory, {}, nobody_better_); !ok) return ok;
     BootTime now = state_->calls->loop.now();

@@ -29,16 +29,16 @@ Result<void> AdminSession::connect(net::PgTarget target) {
 }
 
 Result<net::Rows> AdminSession::query(std::string sql) {
-  if (connection_error_) return tl::unexpected(*connection_error_);
+  if (connection_error_) return std::unexpected(*connection_error_);
   const BootTime deadline = loop_.after(timeout_);
   auto rows = net::run_blocking(loop_, connection_.query(std::move(sql), {}, deadline), deadline + 100ms);
   if (!rows && !connection_.is_open())
-    connection_error_ = fail(Errc::unavailable, "lost the connection to PostgreSQL: " + rows.error().text).value();
+    connection_error_ = Error{Errc::unavailable, "lost the connection to PostgreSQL: " + rows.error().text};
   return rows;
 }
 
 Result<void> AdminSession::execute(std::string sql) {
-  return query(std::move(sql)).map([](const net::Rows&) {});
+  return query(std::move(sql)).transform([](const net::Rows&) {});
 }
 
 }  // namespace pgdba::deploy

@@ -17,7 +17,7 @@ namespace {
 Outcome<bool> in_containers(const Context& context, const UpOptions& options) {
   if (options.docker) return true;
   auto known = context.registry.read();
-  if (!known) return tl::unexpected(known.error());
+  if (!known) return std::unexpected(known.error());
   auto entry = std::ranges::find(*known, options.name, &Registered::name);
   bool docker = entry != known->end() && !entry->compose.empty();
   if (!docker && !options.compose_dir.empty())
@@ -31,7 +31,7 @@ Outcome<bool> in_containers(const Context& context, const UpOptions& options) {
 Done up(Context& context, const UpOptions& options) {
   if (!problem_with_name(options.name)) select_cluster(context, options.name);
   auto containers = in_containers(context, options);
-  if (!containers) return tl::unexpected(containers.error());
+  if (!containers) return std::unexpected(containers.error());
   if (*containers && options.monitoring)
     return give_up(Exit::usage, "--monitoring is not supported for a cluster in containers",
                    "in the directory of docker-compose.yml: docker compose --profile monitoring up -d");
@@ -50,7 +50,7 @@ Done down(Context& context, const DownOptions& options) {
 
 Outcome<std::vector<ClusterListing>> list_clusters(const Context& context) {
   const auto known = context.registry.read();
-  if (!known) return tl::unexpected(known.error());
+  if (!known) return std::unexpected(known.error());
   std::vector<ClusterListing> out;
   for (const Registered& entry : *known) {
     const std::string& scope = entry.managed && entry.compose.empty() ? entry.name : entry.scope;
@@ -78,7 +78,7 @@ Outcome<std::vector<ClusterListing>> list_clusters(const Context& context) {
 
 Done forget(Context& context, const std::string& name) {
   auto known = context.registry.read();
-  if (!known) return tl::unexpected(known.error());
+  if (!known) return std::unexpected(known.error());
   auto entry = std::ranges::find(*known, name, &Registered::name);
   if (entry == known->end()) {
     if (std::ranges::count(clusters_here(), name) > 0)
@@ -104,7 +104,7 @@ Done forget(Context& context, const std::string& name) {
     return Exit::done;
   }
   auto removed = context.registry.remove(name);
-  if (!removed) return tl::unexpected(removed.error());
+  if (!removed) return std::unexpected(removed.error());
   context.progress.say(
       fmt::format("{} was removed from the cluster list; nothing was changed in the cluster itself", name));
   return Exit::done;

@@ -20,7 +20,7 @@ using Opened = Outcome<std::shared_ptr<Deployment>>;
 
 Opened open_local(const Registered& entry) {
   auto identity = identity_at(entry.root);
-  if (!identity) return tl::unexpected(identity.error());
+  if (!identity) return std::unexpected(identity.error());
   os::ActAs act(*identity);
   auto cluster = read_cluster_file(entry.root);
   if (!cluster) {
@@ -37,7 +37,7 @@ Opened open_local(const Registered& entry) {
 
 Opened open_external(const Context& context, const Registered& entry) {
   auto credentials = context.registry.credentials(entry.name.empty() ? "*" : entry.name);
-  if (!credentials) return tl::unexpected(credentials.error());
+  if (!credentials) return std::unexpected(credentials.error());
   ExternalDeployment external(
       {entry.name, entry.scope, entry.system_identifier, entry.members, entry.cacert, *credentials, {}}, entry.pg_host,
       entry.pg_port);
@@ -75,7 +75,7 @@ Opened by_name(const Context& context, const std::vector<Registered>& known, con
   const auto here = clusters_here();
   if (std::ranges::find(here, name) != here.end()) {
     auto node = read_node_file(name);
-    if (!node) return tl::unexpected(as_failure(node.error()));
+    if (!node) return std::unexpected(as_failure(node.error()));
     return std::make_shared<ServerDeployment>(*node, ExternalDeployment(node_target(*node)));
   }
   std::vector<std::string> names = here;
@@ -110,14 +110,14 @@ Opened find_deployment(const Context& context, const TargetOptions& options) {
   if (!options.patroni_url.empty()) {
     if (!options.name.empty()) return give_up(Exit::usage, "--name and --patroni-url cannot be used together");
     auto endpoints = client::parse_endpoints(options.patroni_url);
-    if (!endpoints) return tl::unexpected(endpoints.error());
+    if (!endpoints) return std::unexpected(endpoints.error());
     context.on_select({{{}, join(*endpoints, ","), options.cacert}});
     Registered unnamed;
     for (std::string& endpoint : *endpoints) unnamed.members.push_back({"", std::move(endpoint)});
     return with_tls(open_external(context, unnamed), options.cacert);
   }
   auto known = context.registry.read();
-  if (!known) return tl::unexpected(known.error());
+  if (!known) return std::unexpected(known.error());
   std::string name = options.name;
   // A server means its own cluster, also while a restored one runs beside it.
   const auto here = clusters_here();
@@ -150,7 +150,7 @@ Opened find_deployment(const Context& context, const TargetOptions& options) {
 
 Opened find_server_deployment(const NodeOptions& options) {
   const auto node = find_node(options);
-  if (!node) return tl::unexpected(node.error());
+  if (!node) return std::unexpected(node.error());
   Target target = node_target(*node);
   target.named_explicitly = true;
   return std::make_shared<ServerDeployment>(*node, ExternalDeployment(std::move(target)));
@@ -162,7 +162,7 @@ Outcome<os::Identity> identity_at(const std::string& root) {
   if (::getuid() == 0 && ::lstat(cluster_file_path(root).c_str(), &info) == 0 && info.st_uid == 0)
     return os::current_identity();
   auto identity = os::choose_identity(root);
-  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (!identity) return std::unexpected(as_failure(identity.error()));
   return *identity;
 }
 

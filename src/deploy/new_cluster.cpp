@@ -20,7 +20,7 @@ Outcome<void> place_new_cluster(const Context& context, UpOptions& cluster) {
   return give_up(Exit::failed, "no free ports for another cluster", "the same command with --port-offset N");
 }
 
-tl::unexpected<Failure> name_is_taken(const std::string& name) {
+std::unexpected<Failure> name_is_taken(const std::string& name) {
   return give_up(Exit::refused, fmt::format("cluster {} already exists", name), "the same command with another --as");
 }
 

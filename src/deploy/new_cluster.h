@@ -30,7 +30,7 @@ struct RestoreRequest {
 Outcome<backup::Restored> restore_as_processes(Context& context, RestoreRequest request);
 // Checks that the name is free, and sets the port offset.
 Outcome<void> place_new_cluster(const Context& context, UpOptions& cluster);
-tl::unexpected<Failure> name_is_taken(const std::string& name);
+std::unexpected<Failure> name_is_taken(const std::string& name);
 void say_last_transaction(Progress& progress, const std::optional<WallTime>& time);
 
 }  // namespace pgdba::deploy

@@ -22,7 +22,7 @@ namespace pgdba::guardian {
 
 namespace {
 
-tl::unexpected<Error> system_error(std::string_view what) {
+std::unexpected<Error> system_error(std::string_view what) {
   int error = errno;
   return fail(error == EACCES || error == EPERM ? Errc::denied : Errc::unavailable,
               fmt::format("{}: {}", what, std::strerror(error)));

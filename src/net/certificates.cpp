@@ -30,7 +30,7 @@ using Certificate = std::unique_ptr<X509, Deleter<X509, X509_free>>;
 using Bio = std::unique_ptr<BIO, Deleter<BIO, free_bio>>;
 using Extension = std::unique_ptr<X509_EXTENSION, Deleter<X509_EXTENSION, X509_EXTENSION_free>>;
 
-tl::unexpected<Error> openssl_error(std::string_view what) {
+std::unexpected<Error> openssl_error(std::string_view what) {
   char text[256] = "unknown";
   if (const unsigned long code = ERR_get_error()) ERR_error_string_n(code, text, sizeof text);
   ERR_clear_error();
@@ -121,11 +121,11 @@ Result<KeyPair> make_key_pair() {
 
 Result<Authority> make_authority(const std::string& cluster) {
   auto pair = make_key_pair();
-  if (!pair) return tl::unexpected(pair.error());
+  if (!pair) return std::unexpected(pair.error());
   const Key key = read_key(pair->private_key);
   if (!key) return openssl_error("cannot read the new key");
   auto text = certify_authority(cluster, key.get());
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   return Authority{std::move(pair->private_key), std::move(*text)};
 }
 
@@ -144,7 +144,7 @@ Result<Authority> renew_authority(const Authority& authority) {
   const std::string name = before ? name_in(before.get()) : "";
   if (!key || !name.starts_with(kAuthorityName)) return openssl_error("cannot read the CA certificate and key");
   auto text = certify_authority(name.substr(kAuthorityName.size()), key.get());
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   return Authority{authority.key, std::move(*text)};
 }
 

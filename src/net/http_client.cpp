@@ -77,7 +77,7 @@ struct HttpConnection::Impl {
     std::array<char, 16384> chunk;
     while (true) {
       auto done = parser->feed(buffer);
-      if (!done) co_return tl::unexpected(done.error());
+      if (!done) co_return std::unexpected(done.error());
       if (*done || (only_head && parser->header_done())) co_return Result<void>();
       auto size = co_await stream.read_some(chunk.data(), chunk.size(), deadline);
       if (!size) co_return fail(Errc::timeout, "incomplete response: " + size.error().text);
@@ -111,7 +111,7 @@ Task<Result<void>> HttpConnection::connect(BootTime deadline) {
   if (impl.url.tls && !impl.tls) co_return fail(Errc::invalid, "no TLS settings for " + impl.url.origin());
   auto connected = co_await impl.stream.connect(impl.url.host, impl.url.port, deadline);
   if (connected && impl.url.tls) connected = co_await impl.stream.tls_client(impl.tls, impl.url.host, deadline);
-  if (!connected) co_return tl::unexpected(std::move(connected.error()).context(impl.url.origin()));
+  if (!connected) co_return std::unexpected(std::move(connected.error()).context(impl.url.origin()));
   impl.fresh = true;
   co_return Result<void>();
 }
@@ -123,9 +123,9 @@ Task<Result<Response>> HttpConnection::request(Request request, BootTime deadlin
   Impl::Exchange exchange(impl);
   impl.parser.emplace(impl.limits.header_bytes, impl.limits.body_bytes, request.method == "HEAD");
   auto sent = co_await impl.send(request, false, deadline);
-  if (!sent) co_return tl::unexpected(std::move(sent.error()).context(impl.url.origin()));
+  if (!sent) co_return std::unexpected(std::move(sent.error()).context(impl.url.origin()));
   auto read = co_await impl.read_until_head_or_end(false, deadline);
-  if (!read) co_return tl::unexpected(std::move(read.error()).context(impl.url.origin()));
+  if (!read) co_return std::unexpected(std::move(read.error()).context(impl.url.origin()));
   impl.ended = !impl.parser->keep_alive() || !impl.buffer.empty();
   exchange.complete = !impl.ended;
   co_return impl.parser->take();
@@ -138,9 +138,9 @@ Task<Result<Response>> HttpConnection::start_stream(Request request, bool more_b
   Impl::Exchange exchange(impl);
   impl.parser.emplace(impl.limits.header_bytes, 0, false);
   auto sent = co_await impl.send(request, more_body, deadline);
-  if (!sent) co_return tl::unexpected(std::move(sent.error()).context(impl.url.origin()));
+  if (!sent) co_return std::unexpected(std::move(sent.error()).context(impl.url.origin()));
   auto read = co_await impl.read_until_head_or_end(true, deadline);
-  if (!read) co_return tl::unexpected(std::move(read.error()).context(impl.url.origin()));
+  if (!read) co_return std::unexpected(std::move(read.error()).context(impl.url.origin()));
   impl.ended = true;  // a stream's connection serves nothing else
   exchange.complete = true;
   co_return impl.parser->take();
@@ -159,7 +159,7 @@ Task<Result<std::string>> HttpConnection::next_chunk(BootTime deadline) {
     std::string body = impl.parser->take_body();
     if (!body.empty() || *fed) co_return body;
     auto size = co_await impl.stream.read_some(chunk.data(), chunk.size(), deadline);
-    if (!size) co_return tl::unexpected(size.error());
+    if (!size) co_return std::unexpected(size.error());
     if (*size == 0) {
       auto complete = impl.parser->feed_end();
       if (complete && *complete) co_return std::string();
@@ -224,7 +224,7 @@ Task<Result<Response>> HttpClient::request(Url url, Request request, BootTime de
     if (!harmless || answer.error().code == Errc::invalid || os::boot_now() >= deadline) co_return answer;
   }
   auto connection = std::make_unique<HttpConnection>(impl->loop, url, impl->tls, impl->limits);
-  if (auto connected = co_await connection->connect(deadline); !connected) co_return tl::unexpected(connected.error());
+  if (auto connected = co_await connection->connect(deadline); !connected) co_return std::unexpected(connected.error());
   auto answer = co_await connection->request(std::move(request), deadline);
   if (answer) impl->give_back(origin, std::move(connection));
   co_return answer;

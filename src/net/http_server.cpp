@@ -65,7 +65,7 @@ struct HttpServer::Impl {
   Result<void> load_tls(TlsServerOptions wanted) {
     TlsFiles files({wanted.cert_file, wanted.key_file, wanted.ca_file});
     auto context = TlsContext::server(wanted);
-    if (!context) return tl::unexpected(context.error());
+    if (!context) return std::unexpected(context.error());
     options.tls = std::move(wanted);
     tls = std::move(*context);
     tls_files = std::move(files);
@@ -309,13 +309,13 @@ TlsEnds HttpServer::tls_ends() const { return impl_->tls ? ends_of(*impl_->tls) 
 Task<Result<void>> HttpServer::listen(std::string host, uint16_t port, BootTime deadline) {
   std::shared_ptr<Impl> impl = impl_;
   if (impl->options.tls && !impl->tls) {
-    if (auto loaded = impl->load_tls(*impl->options.tls); !loaded) co_return tl::unexpected(loaded.error());
+    if (auto loaded = impl->load_tls(*impl->options.tls); !loaded) co_return std::unexpected(loaded.error());
   }
   std::vector<std::string> addresses{"::"};
   bool any = host.empty() || host == "*";
   if (!any) {
     auto resolved = co_await resolve(impl->loop, host, deadline);
-    if (!resolved) co_return tl::unexpected(resolved.error());
+    if (!resolved) co_return std::unexpected(resolved.error());
     addresses = std::move(*resolved);
   }
   std::vector<std::shared_ptr<Tcp::acceptor>> opened;

@@ -316,24 +316,24 @@ Task<Result<void>> PgConnection::Impl::attempt(std::shared_ptr<Impl> self, PgTar
     if (error.code == Errc::unavailable && PQsocket(conn) < 0 && error.text.find("failed:") == std::string::npos) {
       error.code = Errc::invalid;
     }
-    co_return tl::unexpected(error);
+    co_return std::unexpected(error);
   }
   PQsetErrorVerbosity(conn, PQERRORS_VERBOSE);
   PQsetNoticeReceiver(conn, ignore_notice, nullptr);
   PostgresPollingStatusType next = PGRES_POLLING_WRITING;
   while (next == PGRES_POLLING_READING || next == PGRES_POLLING_WRITING) {
     // The socket may be another one after each step (an SSL attempt that is refused reconnects).
-    if (auto taken = self->take_socket(); !taken) co_return tl::unexpected(taken.error());
+    if (auto taken = self->take_socket(); !taken) co_return std::unexpected(taken.error());
     Wait what = next == PGRES_POLLING_READING ? Wait::wait_read : Wait::wait_write;
     if (!co_await wait(self, what, deadline)) {
       co_return fail(Errc::timeout, "timed out waiting for a response from PostgreSQL");
     }
     next = PQconnectPoll(conn);
   }
-  if (next != PGRES_POLLING_OK) co_return tl::unexpected(self->connect_error(PQerrorMessage(conn)));
+  if (next != PGRES_POLLING_OK) co_return std::unexpected(self->connect_error(PQerrorMessage(conn)));
   PQsetErrorVerbosity(conn, PQERRORS_DEFAULT);
   PQsetnonblocking(conn, 1);
-  if (auto taken = self->take_socket(); !taken) co_return tl::unexpected(taken.error());
+  if (auto taken = self->take_socket(); !taken) co_return std::unexpected(taken.error());
   exchange.complete = true;
   co_return Result<void>();
 }
@@ -357,7 +357,7 @@ Task<Result<void>> PgConnection::Impl::connect(std::shared_ptr<Impl> self, PgTar
     // Who answered with an error will not say another thing at another address.
     if (!self->sqlstate.empty()) break;
   }
-  co_return tl::unexpected(std::move(last.error()).context(target.describe()));
+  co_return std::unexpected(std::move(last.error()).context(target.describe()));
 }
 
 // A statement without columns leaves the rows of the one before it.
@@ -434,7 +434,7 @@ Task<Result<Rows>> PgConnection::Impl::query(std::shared_ptr<Impl> self, std::st
   exchange.complete = PQstatus(conn) == CONNECTION_OK;
   // A connection that ended in the middle (terminated, crashed) leaves open what the statement did.
   if (!exchange.complete) co_return fail(Errc::timeout, error ? error->text : one_line(PQerrorMessage(conn)));
-  if (error) co_return tl::unexpected(*error);
+  if (error) co_return std::unexpected(*error);
   co_return rows;
 }
 

@@ -83,7 +83,7 @@ bool readable_by(int fd, BootTime deadline) {
   return readable_now(fd);
 }
 
-tl::unexpected<Error> killed_late(std::string_view name, std::string_view output) {
+std::unexpected<Error> killed_late(std::string_view name, std::string_view output) {
   std::string_view tail = trim(output);
   if (tail.size() > 500) tail.remove_prefix(tail.size() - 500);
   return fail(Errc::timeout, fmt::format("{} timed out and was killed{}{}", name, tail.empty() ? "" : ": ", tail));
@@ -92,7 +92,7 @@ tl::unexpected<Error> killed_late(std::string_view name, std::string_view output
 // `read_end` is set when the output is captured.
 Result<os::Spawned> launch(const ProcessSpec& spec, os::Fd& read_end) {
   auto planned = plan_spawn(spec);
-  if (!planned) return tl::unexpected(planned.error());
+  if (!planned) return std::unexpected(planned.error());
   os::SpawnPlan& plan = *planned;
   switch (spec.output) {
     case ProcessSpec::Output::inherit: break;
@@ -138,7 +138,7 @@ Result<RunAs> find_user(const std::string& name) {
 Result<os::SpawnPlan> plan_spawn(const ProcessSpec& spec) {
   os::SpawnPlan plan;
   auto path = find_program(spec.argv.empty() ? std::string() : spec.argv[0]);
-  if (!path) return tl::unexpected(path.error());
+  if (!path) return std::unexpected(path.error());
   plan.path = std::move(*path);
   plan.env = environment(spec);
   plan.argv = spec.argv;
@@ -179,7 +179,7 @@ Result<ExitStatus> reap_child(pid_t pid, BootTime deadline) {
 Result<ProcessResult> run_process_blocking(const ProcessSpec& spec, BootTime deadline) {
   os::Fd read_end;
   auto child = launch(spec, read_end);
-  if (!child) return tl::unexpected(child.error());
+  if (!child) return std::unexpected(child.error());
   std::string output;
   std::array<char, 8192> buffer;
   while (read_end && readable_by(read_end.get(), deadline)) {
@@ -196,14 +196,14 @@ Result<ProcessResult> run_process_blocking(const ProcessSpec& spec, BootTime dea
     return killed_late(spec.argv[0], output);
   }
   auto status = reap_child(child->pid, deadline);
-  if (!status) return tl::unexpected(status.error());
+  if (!status) return std::unexpected(status.error());
   return ProcessResult{*status, std::move(output)};
 }
 
 Result<void> start_and_forget(ProcessSpec spec) {
   spec.output = ProcessSpec::Output::discard;
   os::Fd none;
-  if (auto child = launch(spec, none); !child) return tl::unexpected(child.error());
+  if (auto child = launch(spec, none); !child) return std::unexpected(child.error());
   return {};
 }
 
@@ -275,7 +275,7 @@ struct Process::Impl {
 Result<std::unique_ptr<Process>> Process::start(Loop& loop, ProcessSpec spec) {
   os::Fd read_end;
   auto child = launch(spec, read_end);
-  if (!child) return tl::unexpected(child.error());
+  if (!child) return std::unexpected(child.error());
   auto impl = std::make_shared<Impl>(loop, std::move(*child), spec.capture_bytes);
   impl->group = spec.own_group || spec.own_session;
   impl->start_time = process_start_time(impl->pid).value_or(0);
@@ -323,7 +323,7 @@ Result<void> Process::kill_group(int signal) {
 Task<Result<ProcessResult>> run_process(Loop& loop, ProcessSpec spec, BootTime deadline) {
   std::string name = spec.argv.empty() ? "" : spec.argv[0];
   auto process = Process::start(loop, std::move(spec));
-  if (!process) co_return tl::unexpected(process.error());
+  if (!process) co_return std::unexpected(process.error());
   auto status = co_await (*process)->wait(deadline);
   if (status) co_return ProcessResult{*status, (*process)->output()};
   if (auto killed = (*process)->kill_group(SIGKILL); !killed) (void)(*process)->signal(SIGKILL);

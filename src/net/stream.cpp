@@ -113,7 +113,7 @@ struct Stream::Impl {
     CloseUnlessKept guard{*self};
     Outcome out;
     co_await self->loop.run_until(handshake(self, type, out), deadline);
-    if (out.ec) co_return tl::unexpected(error_from(out.ec, Errc::unavailable, "TLS handshake"));
+    if (out.ec) co_return std::unexpected(error_from(out.ec, Errc::unavailable, "TLS handshake"));
     guard.keep = true;
     co_return Result<void>();
   }
@@ -156,7 +156,7 @@ Task<Result<void>> Stream::connect(std::string host, uint16_t port, BootTime dea
       co_return Result<void>();
     }
   }
-  co_return tl::unexpected(error_from(last, Errc::unavailable, fmt::format("connecting to {} port {}", host, port)));
+  co_return std::unexpected(error_from(last, Errc::unavailable, fmt::format("connecting to {} port {}", host, port)));
 }
 
 Task<Result<void>> Stream::tls_client(std::shared_ptr<TlsContext> context, std::string host, BootTime deadline) {
@@ -197,7 +197,7 @@ Task<Result<size_t>> Stream::read_some(char* data, size_t size, BootTime deadlin
   bool end = out.ec == asio::error::eof || out.ec == ssl::error::stream_truncated;
   impl->close();
   if (end) co_return size_t{0};
-  co_return tl::unexpected(error_from(out.ec, Errc::unavailable, "reading"));
+  co_return std::unexpected(error_from(out.ec, Errc::unavailable, "reading"));
 }
 
 Task<Result<void>> Stream::write_all(std::string_view data, BootTime deadline) {
@@ -208,7 +208,7 @@ Task<Result<void>> Stream::write_all(std::string_view data, BootTime deadline) {
   if (out.ec == asio::error::operation_aborted) out.ec = asio::error::timed_out;
   if (out.ec) {
     Errc code = out.ec == asio::error::timed_out ? Errc::timeout : Errc::unavailable;
-    co_return tl::unexpected(error_from(out.ec, code, "writing"));
+    co_return std::unexpected(error_from(out.ec, code, "writing"));
   }
   guard.keep = true;
   co_return Result<void>();

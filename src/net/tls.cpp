@@ -50,13 +50,13 @@ Result<std::shared_ptr<TlsContext>> TlsContext::client(const TlsClientOptions& o
   context.set_options(hardened, ec);
   out->impl_->verify = options.verify;
   if (!options.ca_file.empty()) {
-    if (auto ok = load_ca(context, options.ca_file); !ok) return tl::unexpected(ok.error());
+    if (auto ok = load_ca(context, options.ca_file); !ok) return std::unexpected(ok.error());
   } else {
     context.set_default_verify_paths(ec);
   }
   if (!options.cert_file.empty()) {
     auto ok = load_certificate(context, options.cert_file, options.key_file, options.key_password);
-    if (!ok) return tl::unexpected(ok.error());
+    if (!ok) return std::unexpected(ok.error());
   }
   context.set_verify_mode(options.verify ? ssl::verify_peer : ssl::verify_none, ec);
   return out;
@@ -70,9 +70,9 @@ Result<std::shared_ptr<TlsContext>> TlsContext::server(const TlsServerOptions& o
   error_code ec;
   context.set_options(hardened | ssl::context::single_dh_use, ec);
   auto ok = load_certificate(context, options.cert_file, options.key_file, options.key_password);
-  if (!ok) return tl::unexpected(ok.error());
+  if (!ok) return std::unexpected(ok.error());
   if (!options.ca_file.empty()) {
-    if (auto ca = load_ca(context, options.ca_file); !ca) return tl::unexpected(ca.error());
+    if (auto ca = load_ca(context, options.ca_file); !ca) return std::unexpected(ca.error());
   }
   if (!options.ciphers.empty() && SSL_CTX_set_cipher_list(context.native_handle(), options.ciphers.c_str()) != 1) {
     return fail(Errc::invalid, fmt::format("no usable cipher in \"{}\"", options.ciphers));

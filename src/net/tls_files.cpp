@@ -38,7 +38,7 @@ Result<std::shared_ptr<TlsClient>> TlsClient::make(TlsClientOptions options) {
   TlsFiles files({options.ca_file, options.cert_file, options.key_file});
   std::shared_ptr<TlsClient> out(new TlsClient(std::move(options), std::move(files)));
   auto context = TlsContext::client(out->options_);
-  if (!context) return tl::unexpected(context.error());
+  if (!context) return std::unexpected(context.error());
   out->context_ = std::move(*context);
   return out;
 }

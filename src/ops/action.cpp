@@ -33,8 +33,8 @@ ClusterAction::ClusterAction(Context& c, std::shared_ptr<const Deployment> found
 
 Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, const deploy::TargetOptions& options) {
   auto found = deploy::find_deployment(context, options);
-  if (!found) return tl::unexpected(found.error());
-  if (auto own = (*found)->check_not_a_copy(context.loop); !own) return tl::unexpected(own.error());
+  if (!found) return std::unexpected(found.error());
+  if (auto own = (*found)->check_not_a_copy(context.loop); !own) return std::unexpected(own.error());
   auto out = std::make_unique<ClusterAction>(context, std::move(*found));
   // A little longer than status waits: what follows rests on it.
   const BootTime timeout = context.loop.after(kSlowMemberTimeout);
@@ -79,7 +79,7 @@ Outcome<net::Response> ClusterAction::send(const std::string& endpoint, const st
                                            const std::string& path, const std::string& body, Duration patience) {
   auto answer = rest.call({.url = endpoint + path, .method = method, .body = body, .login = true}, patience);
   if (!answer)
-    return tl::unexpected(as_failure(std::move(answer.error()).context(fmt::format("{} {}{}", method, endpoint, path)),
+    return std::unexpected(as_failure(std::move(answer.error()).context(fmt::format("{} {}{}", method, endpoint, path)),
                                      status_command()));
   if (answer->status == 401 || answer->status == 403) {
     std::string next = deployment->hints("").fix_credentials;
@@ -102,7 +102,7 @@ Outcome<net::Response> ClusterAction::patch_config(const std::string& patch) {
 
 Outcome<std::string> ClusterAction::fetch_config() {
   auto answer = send(client::best_endpoint(before), "GET", "/config", "", 5s);
-  if (!answer) return tl::unexpected(answer.error());
+  if (!answer) return std::unexpected(answer.error());
   if (answer->status != 200) return give_up(Exit::failed, client::message_of(*answer), status_command());
   return answer->body;
 }

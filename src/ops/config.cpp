@@ -35,7 +35,7 @@ Outcome<std::string> read_document(const std::string& file) {
   } else {
     os::ActAsCaller caller;
     auto read = os::read_file(file);
-    if (!read) return tl::unexpected(as_failure(read.error()));
+    if (!read) return std::unexpected(as_failure(read.error()));
     text = std::move(*read);
   }
   auto json = conf::yaml_to_json({file == "-" ? "stdin" : file, text});  // JSON is YAML
@@ -61,14 +61,14 @@ Outcome<std::string> build_patch(const ConfigOptions& options) {
   if (!options.file.empty()) {
     auto document = read_document(options.file);
     if (!document) return document;
-    if (auto done = merge(*document); !done) return tl::unexpected(done.error());
+    if (auto done = merge(*document); !done) return std::unexpected(done.error());
   }
   for (const std::string& assignment : options.assignments) {
     auto one = wire::config_patch_from_assignment(assignment);
     if (!one)
       return give_up(Exit::usage, one.error().text,
                      "pgdba cluster config set postgresql.parameters.work_mem=8MB   (null removes)");
-    if (auto done = merge(*one); !done) return tl::unexpected(done.error());
+    if (auto done = merge(*one); !done) return std::unexpected(done.error());
   }
   return patch;
 }
@@ -234,23 +234,23 @@ Done config_set(Context& context, const ConfigOptions& options) {
   if (options.assignments.empty() && options.file.empty())
     return give_up(Exit::usage, "nothing to set", "pgdba cluster config set ttl=5 postgresql.parameters.work_mem=8MB");
   auto patch = build_patch(options);
-  if (!patch) return tl::unexpected(patch.error());
+  if (!patch) return std::unexpected(patch.error());
   auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   ClusterAction& action = **begun;
   Progress& progress = context.progress;
   auto current = action.fetch_config();
-  if (!current) return tl::unexpected(current.error());
+  if (!current) return std::unexpected(current.error());
   *patch = omit_absent_slots(qualify_parameters(*patch, *current), *current);
   *patch = wire::claim_strict_mode(*current, *patch);
   const bool access = affects_access(*current, *patch);
   if (access) patch = prepare_access_patch(action, *current, *patch);
-  if (!patch) return tl::unexpected(patch.error());
+  if (!patch) return std::unexpected(patch.error());
   auto patched = wire::patch_config(*current, *patch);
   if (!patched) return give_up(Exit::failed, patched.error().text);
   if (!patched->changed) {
     if (access && !progress.dry_run()) {
-      if (auto applied = await_access_rules(action); !applied) return tl::unexpected(applied.error());
+      if (auto applied = await_access_rules(action); !applied) return std::unexpected(applied.error());
     }
     progress.say("the configuration already has these values; nothing was changed");
     if (progress.dry_run()) progress.plan("would change nothing\n");
@@ -268,9 +268,9 @@ Done config_set(Context& context, const ConfigOptions& options) {
   for (const std::string& idle : idle_changes(action.before, *current, patched->json, *changes)) progress.warn(idle);
   warn_of_lost_durability(progress, *changes);
   const auto role_change = check_role_change(action, *current, patched->json, options.force);
-  if (!role_change) return tl::unexpected(role_change.error());
+  if (!role_change) return std::unexpected(role_change.error());
   if (access || std::ranges::any_of(*changes, is_validated_by_members)) {
-    if (auto valid = validate_on_members(action, patched->json, options.force); !valid) return tl::unexpected(valid.error());
+    if (auto valid = validate_on_members(action, patched->json, options.force); !valid) return std::unexpected(valid.error());
   }
   if (progress.dry_run()) {
     progress.plan("would change\n" + describe_changes(*changes));
@@ -280,9 +280,9 @@ Done config_set(Context& context, const ConfigOptions& options) {
                std::string(trim(describe_changes(*changes)).empty()
                                ? ""
                                : describe_changes(*changes).substr(0, describe_changes(*changes).size() - 1)));
-  if (auto sure = progress.confirm("Apply these changes?"); !sure) return tl::unexpected(sure.error());
+  if (auto sure = progress.confirm("Apply these changes?"); !sure) return std::unexpected(sure.error());
   auto answer = action.patch_config(*patch);
-  if (!answer) return tl::unexpected(answer.error());
+  if (!answer) return std::unexpected(answer.error());
   if (answer->status == 409)
     return give_up(Exit::failed, "the configuration was changed concurrently: " + client::message_of(*answer),
                    "the same command again");
@@ -302,7 +302,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   if (!action.wait_until(in_force, context.loop.after(10s)))
     return give_up(Exit::failed, "the stored configuration differs from the submitted one", "pgdba cluster config show");
   if (access) {
-    if (auto applied = await_access_rules(action); !applied) return tl::unexpected(applied.error());
+    if (auto applied = await_access_rules(action); !applied) return std::unexpected(applied.error());
   }
   const Sight seen = changes_parameters(*changes) ? look_when_reloaded(action) : Sight();
   if (const auto behind = not_reloaded(action.before, seen); !behind.empty()) {
@@ -312,7 +312,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   }
   progress.phase("configuration written; members apply the settings that PostgreSQL accepts");
   warn_of_pending_restart(action, seen);
-  return await_role_change(action, *role_change).map([] { return Exit::done; });
+  return await_role_change(action, *role_change).transform([] { return Exit::done; });
 }
 
 }  // namespace pgdba::ops

@@ -25,7 +25,7 @@ wire::JsonValue json_or_null(const std::string& text) {
 Outcome<wire::JsonValue> fetch_access_status(ClusterAction& action, const MemberSight& member) {
   if (!member.status->pgdba) return wire::JsonValue();
   auto response = action.send(member.endpoint, "POST", std::string(wire::kAccessStatus), "", kAccessStatusTimeout);
-  if (!response) return tl::unexpected(response.error());
+  if (!response) return std::unexpected(response.error());
   if (response->status != 200) return give_up(Exit::refused, client::message_of(*response), action.status_command());
   return json_or_null(response->body);
 }
@@ -40,7 +40,7 @@ Outcome<AccessSupport> query_access_support(ClusterAction& action, const Sight& 
   for (const MemberSight& member : cluster.members) {
     if (!member.status) continue;
     auto status = fetch_access_status(action, member);
-    if (!status) return tl::unexpected(status.error());
+    if (!status) return std::unexpected(status.error());
     if (status->is_null()) {
       out.patroni.push_back(member.name);
     } else if (out.status["poolers"].is_null() || !out.status.boolean("generated")) {
@@ -92,7 +92,7 @@ bool affects_access(const std::string& current, const std::string& patch) {
 
 Outcome<std::string> prepare_access_patch(ClusterAction& action, const std::string& current, const std::string& patch) {
   const auto support = query_access_support(action, action.before);
-  if (!support) return tl::unexpected(support.error());
+  if (!support) return std::unexpected(support.error());
   const bool generated = support->status.boolean("generated");
   const std::string result = generated ? enable_given_lists(patch) : patch;
   const wire::AccessSettings before = wire::parse_access_settings(current);

@@ -104,7 +104,7 @@ Outcome<void> apply_tuning(ClusterAction& action, const TuneOptions& options, co
     for (const auto& [key, value] : *patch.as_object())
       set.assignments.push_back(key + "=" + wire::format_json_value(value, JsonStyle::compact));
     action.act.reset();  // config_set() looks up the cluster as the caller
-    if (const auto stored = config_set(action.context, set); !stored) return tl::unexpected(stored.error());
+    if (const auto stored = config_set(action.context, set); !stored) return std::unexpected(stored.error());
     action.act.emplace(action.deployment->identity());
   }
   if (!plan.create_extension) return {};
@@ -131,13 +131,13 @@ std::vector<deploy::ProposedSetting> TunePlan::changes() const {
 Outcome<TunePlan> config_tune(Context& context, const TuneOptions& options,
                               const std::function<void(const TunePlan&)>& on_plan) {
   auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   ClusterAction& action = **begun;
-  if (auto allowed = check_superuser_access(*action.deployment); !allowed) return tl::unexpected(allowed.error());
+  if (auto allowed = check_superuser_access(*action.deployment); !allowed) return std::unexpected(allowed.error());
   if (!action.before.leader_answers)
     return give_up(Exit::refused, "the cluster has no running leader", action.status_command());
   const auto config = action.fetch_config();
-  if (!config) return tl::unexpected(config.error());
+  if (!config) return std::unexpected(config.error());
   TunePlan plan;
   std::vector<MemberSurvey> members;
   for (MemberSurvey& member : survey_members(action)) {
@@ -165,7 +165,7 @@ Outcome<TunePlan> config_tune(Context& context, const TuneOptions& options,
                    action.status_command());
   if (context.progress.dry_run()) return plan;
   if (auto applied = apply_tuning(action, options, plan, members.front().connection.target); !applied)
-    return tl::unexpected(applied.error());
+    return std::unexpected(applied.error());
   plan.applied = true;
   return plan;
 }

@@ -35,7 +35,7 @@ Outcome<void> confirm_resume(Progress& progress, const Sight& sight) {
 
 Done pause(Context& context, const PauseOptions& options) {
   auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   ClusterAction& action = **begun;
   Progress& progress = context.progress;
   auto seen_by_all = [&](const Sight& sight) {
@@ -52,9 +52,9 @@ Done pause(Context& context, const PauseOptions& options) {
                                 : "would resume automatic failover\n");
     return Exit::done;
   }
-  if (auto sure = options.pause ? Outcome<void>() : confirm_resume(progress, action.before); !sure) return tl::unexpected(sure.error());
+  if (auto sure = options.pause ? Outcome<void>() : confirm_resume(progress, action.before); !sure) return std::unexpected(sure.error());
   auto answer = action.patch_config(options.pause ? R"({"pause": true})" : R"({"pause": null})");
-  if (!answer) return tl::unexpected(answer.error());
+  if (!answer) return std::unexpected(answer.error());
   if (answer->status >= 300) return give_up(Exit::failed, client::message_of(*answer), action.status_command());
   auto after = action.wait_until(seen_by_all, context.loop.after(from_seconds(options.timeout_s)));
   if (!after) {

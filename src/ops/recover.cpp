@@ -22,7 +22,7 @@ Outcome<Sight> let_lead(ClusterAction& action, const Holder& leader, double time
   progress.restart_clock();
   const BootTime deadline = action.context.loop.after(from_seconds(timeout_s));
   auto done = action.send(member->endpoint, "POST", "/recovery", "{}", from_seconds(timeout_s));
-  if (!done && done.error().exit != Exit::timed_out) return tl::unexpected(done.error());
+  if (!done && done.error().exit != Exit::timed_out) return std::unexpected(done.error());
   if (done && done->status >= 400) {
     return give_up(done->status < 500 ? Exit::refused : Exit::failed, client::message_of(*done),
                    action.status_command());
@@ -50,7 +50,7 @@ std::string missing_members_warning(const wire::JsonValue& recovery) {
 
 Done nothing_to_recover(const ClusterAction& action, const std::string& leader, const std::string& wanted) {
   if (!wanted.empty() && wanted != leader) {
-    if (auto known = action.member(wanted); !known) return tl::unexpected(known.error());
+    if (auto known = action.member(wanted); !known) return std::unexpected(known.error());
     return give_up(Exit::refused, fmt::format("{} is the leader: there is nothing to recover", leader),
                    fmt::format("pgdba cluster switchover{} --candidate {}", action.target.flag(), wanted));
   }
@@ -92,7 +92,7 @@ static wire::JsonValue with_stopped_positions(wire::JsonValue recovery, const Si
 
 Outcome<wire::JsonValue> fetch_recovery(ClusterAction& action) {
   auto answer = action.send(client::best_endpoint(action.before), "GET", "/recovery", "", 5s);
-  if (!answer) return tl::unexpected(answer.error());
+  if (!answer) return std::unexpected(answer.error());
   auto told = wire::parse_json_value(answer->body);
   if (answer->status >= 300 || !told || (*told)["members"].is_null()) {
     return give_up(Exit::failed,

@@ -37,7 +37,7 @@ std::map<std::string, const Holder*> newest_of_each(const std::vector<Holder>& h
   return out;
 }
 
-tl::unexpected<Failure> refuse_to_guess(const std::vector<Holder>& holders, const std::string& flag) {
+std::unexpected<Failure> refuse_to_guess(const std::vector<Holder>& holders, const std::string& flag) {
   std::map<std::string, std::vector<std::string>> owners;
   for (const Holder& h : holders) {
     if (!h.system_id.empty()) owners[h.system_id].push_back(h.name);

@@ -42,7 +42,7 @@ Outcome<std::vector<std::string>> chosen(const ClusterAction& action, const Memb
   std::vector<std::string> names;
   for (const std::string& name : options.members) {
     auto found = action.member(name);
-    if (!found) return tl::unexpected(found.error());
+    if (!found) return std::unexpected(found.error());
     names.push_back(name);
   }
   if (names.empty()) names = action.before.names();
@@ -90,7 +90,7 @@ bool has_kept_running(ClusterAction& action, const std::string& name) {
 
 Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, const std::string& name) {
   auto endpoint = endpoint_of(action, name);
-  if (!endpoint) return tl::unexpected(endpoint.error());
+  if (!endpoint) return std::unexpected(endpoint.error());
   if (auto permitted = check_role_before_restart(action, options, name); !permitted) return permitted;
   auto started = action.before.find(name)->status->postmaster_start_time;
   bool leads = action.before.leader == name;
@@ -115,7 +115,7 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
     return give_up(Exit::timed_out, timed_out + "; the restart was canceled", "restart the remaining members with a longer --timeout");
   if (dropped || ((!answer || message == "postgres is still starting") && action.context.loop.now() >= deadline))
     return give_up(Exit::timed_out, timed_out + "; the restart may still complete", action.status_command());
-  if (!answer) return tl::unexpected(answer.error());
+  if (!answer) return std::unexpected(answer.error());
   // The member may have restarted by itself since `started` was read, for example to copy a slot.
   const bool was_restarted = request.restart_pending && answer->status == 503 && action.wait_until(is_back, action.context.loop.after(10s));
   if (answer->status >= 300 && !was_restarted)
@@ -133,7 +133,7 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
 
 Outcome<void> reload_one(ClusterAction& action, const MembersOptions& options, const std::string& name) {
   auto endpoint = endpoint_of(action, name);
-  if (!endpoint) return tl::unexpected(endpoint.error());
+  if (!endpoint) return std::unexpected(endpoint.error());
   const Duration timeout = from_seconds(options.timeout_s);
   const BootTime deadline = action.context.loop.after(timeout);
   const std::string again = fmt::format("pgdba cluster reload{} {}", action.target.flag(), name);
@@ -141,7 +141,7 @@ Outcome<void> reload_one(ClusterAction& action, const MembersOptions& options, c
   auto answer = action.send(*endpoint, "POST", "/reload", fmt::format(R"({{"wait_ms": {}}})", to_ms(timeout)), timeout + 10s);
   if (answer ? answer->status == 504 : action.context.loop.now() >= deadline + 10s)
     return give_up(Exit::timed_out, fmt::format("{} did not confirm the reload within {:g} s; the reload may still complete", name, options.timeout_s), again);
-  if (!answer && answer.error().exit == Exit::refused) return tl::unexpected(answer.error());
+  if (!answer && answer.error().exit == Exit::refused) return std::unexpected(answer.error());
   if (!answer) return give_up(Exit::unreachable, fmt::format("{} did not confirm the reload: {}", name, answer.error().text), again);
   const std::string message = fmt::format("{}: {}", name, client::message_of(*answer));
   if (answer->status >= 300) return give_up(Exit::failed, message, "correct the cause, then run: " + again);
@@ -162,7 +162,7 @@ Outcome<void> reload_one(ClusterAction& action, const MembersOptions& options, c
 
 Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, const std::string& name) {
   auto endpoint = endpoint_of(action, name);
-  if (!endpoint) return tl::unexpected(endpoint.error());
+  if (!endpoint) return std::unexpected(endpoint.error());
   auto started = action.before.find(name)->status->postmaster_start_time;
   BootTime deadline = action.context.loop.after(from_seconds(options.timeout_s));
   wire::ReinitializeRequest request;
@@ -170,7 +170,7 @@ Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, c
   request.from_leader = options.from_leader;
   auto answer = action.send(*endpoint, "POST", "/reinitialize", wire::format_reinitialize_request(request),
                             from_seconds(std::min(options.timeout_s, 30.0)));
-  if (!answer) return tl::unexpected(answer.error());
+  if (!answer) return std::unexpected(answer.error());
   if (answer->status >= 300) {
     // A clone that fails at once has the same HTTP status as a refusal, but the data is already deleted.
     const std::string message = client::message_of(*answer);
@@ -216,7 +216,7 @@ Done for_each(ClusterAction& action, const MembersOptions& options, const std::v
   }
   if (!last) return Exit::done;
   if (summary(done, names.size()) == Exit::partly) last->exit = Exit::partly;
-  return tl::unexpected(*last);
+  return std::unexpected(*last);
 }
 
 // Until each of these standbys has replayed what the leader's restart wrote: the smaller settings are in it.
@@ -264,10 +264,10 @@ Outcome<bool> hand_over(ClusterAction& action, const MembersOptions& options, co
   if (why.empty() && action.before.leader == leader) {
     auto moved = carry_out_move(action, move);
     if (moved) return true;
-    if (moved.error().exit != Exit::refused && moved.error().exit != Exit::failed) return tl::unexpected(moved.error());
+    if (moved.error().exit != Exit::refused && moved.error().exit != Exit::failed) return std::unexpected(moved.error());
     why = moved.error().text;
   }
-  if (auto found = find_leader(action, options); !found) return tl::unexpected(found.error());
+  if (auto found = find_leader(action, options); !found) return std::unexpected(found.error());
   if (action.before.leader == leader && !left_to_restart(action.before, {leader}, true).empty()) {
     say_no_switchover(action, leader, why);
   }
@@ -278,7 +278,7 @@ Outcome<bool> hand_over(ClusterAction& action, const MembersOptions& options, co
 Done restart_in_place(ClusterAction& action, const MembersOptions& options, std::vector<std::string> names) {
   if (names.size() < 2 || names.front() != action.before.leader) return for_each(action, options, names, restart_one);
   auto restarted = restart_one(action, options, names.front());
-  if (!restarted) return tl::unexpected(restarted.error());
+  if (!restarted) return std::unexpected(restarted.error());
   names.erase(names.begin());
   action.before = action.look_again();
   wait_replayed(action, names);
@@ -294,7 +294,7 @@ Done restart_as_planned(ClusterAction& action, const MembersOptions& options, co
   // With something done already, whatever fails from here on leaves it half done.
   auto partly = [&](Failure failure) {
     if (!plan.first.empty()) failure.exit = Exit::partly;
-    return tl::unexpected(std::move(failure));
+    return std::unexpected(std::move(failure));
   };
   if (auto found = find_leader(action, options); !found) return partly(found.error());
   if (plan.hand_over && action.before.leader == plan.leader) {
@@ -371,7 +371,7 @@ Outcome<void> apply_restarts(ClusterAction& action, const MembersOptions& option
                              bool may_hand_over) {
   const auto failed = [&](Failure failure) {
     if (updates.has_services()) failure.exit = Exit::partly;
-    return tl::unexpected(std::move(failure));
+    return std::unexpected(std::move(failure));
   };
   if (updates.has_services()) {
     if (auto done = updates.restart_services(); !done) return done;
@@ -392,13 +392,13 @@ Done restart(Context& context, const MembersOptions& options) {
 
 Done restart_with_report(Context& context, const MembersOptions& options, RestartReport& report) {
   auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   ClusterAction& action = **begun;
   std::vector<std::string> unchecked = options.pending ? await_restart_reports(action) : std::vector<std::string>();
   PendingUpdates updates(action, options, report);
   auto names = chosen(action, options, true);
-  if (!names) return tl::unexpected(names.error());
-  if (auto usable = updates.check(); !usable) return tl::unexpected(usable.error());
+  if (!names) return std::unexpected(names.error());
+  if (auto usable = updates.check(); !usable) return std::unexpected(usable.error());
   std::vector<std::string> steps, questions;
   bool may_hand_over = true;
   if (updates.has_services()) {
@@ -406,7 +406,7 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
     questions.push_back(fmt::format("Restart {} with the installed pgdba?", updates.describe_services()));
   }
   if (!names->empty()) {
-    if (auto able = check_restartable(action, *names); !able) return tl::unexpected(able.error());
+    if (auto able = check_restartable(action, *names); !able) return std::unexpected(able.error());
     warn_of_missing(action, *names);
     warn_of_unlocked_primaries(action, *names, action.before.leader ? "its writes will be lost" :
                                "it will not accept writes after the restart, and may lose some if another member becomes the leader");
@@ -427,23 +427,23 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
   } else if (context.progress.dry_run()) {
     context.progress.plan(join(steps, ""));
   } else {
-    if (auto sure = context.progress.confirm(join(questions, " ")); !sure) return tl::unexpected(sure.error());
+    if (auto sure = context.progress.confirm(join(questions, " ")); !sure) return std::unexpected(sure.error());
     context.progress.restart_clock();
-    if (auto same = check_selected_leader(action, options); !same) return tl::unexpected(same.error());
-    if (auto done = apply_restarts(action, options, updates, *names, may_hand_over); !done) return tl::unexpected(done.error());
+    if (auto same = check_selected_leader(action, options); !same) return std::unexpected(same.error());
+    if (auto done = apply_restarts(action, options, updates, *names, may_hand_over); !done) return std::unexpected(done.error());
   }
-  if (auto verified = updates.verify(); !verified) return tl::unexpected(verified.error());
+  if (auto verified = updates.verify(); !verified) return std::unexpected(verified.error());
   if (options.pending && options.members.empty() && options.role.empty() && !steps.empty() && !context.progress.dry_run()) {
-    if (auto cleared = check_none_pending(action); !cleared) return tl::unexpected(cleared.error());
+    if (auto cleared = check_none_pending(action); !cleared) return std::unexpected(cleared.error());
   }
   return check_nothing_was_missed(action, options, std::move(unchecked), *names);
 }
 
 Done reload(Context& context, const MembersOptions& options) {
   auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   auto names = chosen(**begun, options, true);
-  if (!names) return tl::unexpected(names.error());
+  if (!names) return std::unexpected(names.error());
   if (names->empty()) {
     // As in patronictl, this is an error only if members were named.
     if (!options.members.empty())
@@ -461,10 +461,10 @@ Done reload(Context& context, const MembersOptions& options) {
 
 Done reinit(Context& context, const MembersOptions& options) {
   auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   ClusterAction& action = **begun;
   auto names = chosen(action, options, false);
-  if (!names) return tl::unexpected(names.error());
+  if (!names) return std::unexpected(names.error());
   const bool from_remote = action.before.standby_cluster() && names->size() == 1 && action.before.leader == names->front();
   if (from_remote && !options.force)
     return give_up(Exit::refused, fmt::format("{} is the standby leader, so it would be cloned from the remote primary", names->front()),
@@ -484,7 +484,7 @@ Done reinit(Context& context, const MembersOptions& options) {
   }
   auto sure =
       context.progress.confirm(fmt::format("Delete the data directory of {} and clone it again?", join(*names, ", ")));
-  if (!sure) return tl::unexpected(sure.error());
+  if (!sure) return std::unexpected(sure.error());
   context.progress.restart_clock();
   return for_each(action, options, *names, reinit_one);
 }

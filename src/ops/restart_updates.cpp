@@ -103,7 +103,7 @@ Outcome<void> PendingUpdates::request_restart(const deploy::ProgramSurvey::Entry
   if (!responds) return failure("it is not reachable");
   const auto response = action_.send(member->endpoint, "POST", wire::kProgramsPath, R"({"program":"agent"})", 60s);
   // The agent may restart before it has sent the response.
-  if (!response && response.error().exit != Exit::timed_out) return tl::unexpected(response.error());
+  if (!response && response.error().exit != Exit::timed_out) return std::unexpected(response.error());
   if (response && response->status != 200) return failure(client::message_of(*response));
   return {};
 }

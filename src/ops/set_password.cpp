@@ -78,7 +78,7 @@ Done reload_agents(ClusterAction& action, const deploy::PasswordStore& store, co
     if (!is_here(member)) elsewhere.push_back(member.name);
     if (!is_here(member) || !member.status) continue;  // a stopped agent reads the files when it starts
     auto answer = action.send(member.endpoint, "POST", "/reload", "{}", 10s);
-    if (!answer) return tl::unexpected(answer.error());
+    if (!answer) return std::unexpected(answer.error());
     if (answer->status >= 300)
       return give_up(Exit::partly, fmt::format("could not reload {}: {}", member.name, client::message_of(*answer)),
                      action.status_command());
@@ -104,10 +104,10 @@ Done reload_agents(ClusterAction& action, const deploy::PasswordStore& store, co
 
 Done set_password(Context& context, const SetPasswordOptions& options) {
   auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   ClusterAction& action = **begun;
   const auto store = action.deployment->password_store();
-  if (!store) return tl::unexpected(store.error());
+  if (!store) return std::unexpected(store.error());
   const auto* role =
       std::ranges::find_if(kManagedRoles, [&](const ManagedRole& known) { return options.role == known.name; });
   if (role == kManagedRoles.end()) {
@@ -116,9 +116,9 @@ Done set_password(Context& context, const SetPasswordOptions& options) {
   }
   action.act.emplace(store->owner);
   auto password = read_new_password(context.progress, options.role);
-  if (!password) return tl::unexpected(password.error());
+  if (!password) return std::unexpected(password.error());
   if (auto verified = verify_new_password(action, options.role, *password); !verified)
-    return tl::unexpected(verified.error());
+    return std::unexpected(verified.error());
   if (context.progress.dry_run()) {
     context.progress.plan(fmt::format(
         "PostgreSQL accepts the password; would store it for role {} and reload the agents\n", options.role));
@@ -126,7 +126,7 @@ Done set_password(Context& context, const SetPasswordOptions& options) {
   }
   auto secrets = store->read();
   if (secrets) (*secrets).*role->secret = *password;
-  if (auto stored = secrets.and_then(store->write); !stored) return tl::unexpected(as_failure(stored.error()));
+  if (auto stored = secrets.and_then(store->write); !stored) return std::unexpected(as_failure(stored.error()));
   context.progress.phase("stored the password; reloading");
   return reload_agents(action, *store, options.role);
 }

@@ -151,7 +151,7 @@ Outcome<RoleChange> check_role_change(ClusterAction& action, const std::string& 
   if (!standby && !section(after).is_null())
     action.progress().warn("standby_cluster has no effect without host, port or restore_command");
   if (standby.has_value() == current->config.standby_cluster.has_value()) return RoleChange::none;
-  if (auto allowed = refuse_during_upgrade(action); !allowed) return tl::unexpected(allowed.error());
+  if (auto allowed = refuse_during_upgrade(action); !allowed) return std::unexpected(allowed.error());
   if (wanted->config.site.linked && !force) {
     return give_up(Exit::refused, "this cluster is one of two sites, whose roles must change together",
                    fmt::format("pgdba cluster {}{}", standby ? "demote" : "promote", action.target.flag()));

@@ -74,7 +74,7 @@ Outcome<void> check_safe(const ClusterAction& action, const MoveOptions& options
   const char* verb = options.failover ? "failover" : "switchover";
   if (!options.candidate.empty()) {
     auto candidate = action.member(options.candidate);
-    if (!candidate) return tl::unexpected(candidate.error());
+    if (!candidate) return std::unexpected(candidate.error());
     if (before.leader == options.candidate)
       return give_up(Exit::refused, fmt::format("{} is already the leader", options.candidate),
                      action.status_command());
@@ -177,7 +177,7 @@ Outcome<void> check_safe_soon(ClusterAction& action, const MoveOptions& options)
 
 Outcome<LeaderChange> move_leader(Context& context, const MoveOptions& options) {
   auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   ClusterAction& action = **begun;
   Progress& progress = context.progress;
   const Sight& before = action.before;
@@ -186,8 +186,8 @@ Outcome<LeaderChange> move_leader(Context& context, const MoveOptions& options) 
         Exit::usage, "failover needs --candidate MEMBER",
         fmt::format("pgdba cluster failover{} --candidate {}", action.target.flag(),
                     before.members.size() > 1 ? before.members.back().name : "MEMBER"));
-  if (auto leads = check_leader(action, options); !leads) return tl::unexpected(leads.error());
-  if (auto safe = check_safe_soon(action, options); !safe) return tl::unexpected(safe.error());
+  if (auto leads = check_leader(action, options); !leads) return std::unexpected(leads.error());
+  if (auto safe = check_safe_soon(action, options); !safe) return std::unexpected(safe.error());
   if (!options.failover) warn_of_unlogged_tables(action);
   warn_of_unready_members(action, options.candidate);
   std::string to = options.candidate.empty() ? "the best replica" : options.candidate;
@@ -200,9 +200,9 @@ Outcome<LeaderChange> move_leader(Context& context, const MoveOptions& options) 
                                      action.target.name.empty() ? before.scope : action.target.name, from, to);
   if (options.allow_data_loss) question += " Acknowledged writes may be lost.";
   if (options.terminate_clients) question += " Pooler clients with long transactions will be disconnected, unless transaction recovery applies.";
-  if (auto sure = progress.confirm(question); !sure) return tl::unexpected(sure.error());
+  if (auto sure = progress.confirm(question); !sure) return std::unexpected(sure.error());
   auto leader = carry_out_move(action, options);
-  if (!leader) return tl::unexpected(leader.error());
+  if (!leader) return std::unexpected(leader.error());
   return LeaderChange{before.leader, *leader};
 }
 
@@ -211,7 +211,7 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
   Progress& progress = context.progress;
   const Sight& before = action.before;
   // It may have gone since it was looked at last.
-  if (auto leads = check_leader(action, options); !leads) return tl::unexpected(leads.error());
+  if (auto leads = check_leader(action, options); !leads) return std::unexpected(leads.error());
   const std::string from = before.leader.value_or("nobody");
   auto probe = before.standby_cluster() ? nullptr : action.deployment->start_write_probe();
   wire::SwitchoverRequest request;
@@ -223,7 +223,7 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
   BootTime deadline = context.loop.after(from_seconds(options.timeout_s));
   auto answer = action.send(client::best_endpoint(before), "POST", options.failover ? "/failover" : "/switchover",
                             wire::format_switchover_request(request), from_seconds(options.timeout_s));
-  if (!answer && answer.error().exit != Exit::timed_out) return tl::unexpected(answer.error());
+  if (!answer && answer.error().exit != Exit::timed_out) return std::unexpected(answer.error());
   if (answer && answer->status >= 400 && answer->status < 500) {
     const bool wants_name = before.pause && options.candidate.empty();
     return give_up(Exit::refused, client::message_of(*answer),
@@ -241,7 +241,7 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
       },
       deadline);
   if (!after || after->leader == before.leader)
-    return tl::unexpected(move_failure(action, options, answer, after ? Exit::failed : Exit::timed_out));
+    return std::unexpected(move_failure(action, options, answer, after ? Exit::failed : Exit::timed_out));
   if (!options.candidate.empty() && after->leader != options.candidate) {
     return give_up(Exit::partly,
                    fmt::format("{} is now the leader, not {}{}", *after->leader, options.candidate,

@@ -142,7 +142,7 @@ Outcome<std::vector<std::string>> Action::resolve() {
       continue;
     }
     auto one = resolve_one(what);
-    if (!one) return tl::unexpected(one.error());
+    if (!one) return std::unexpected(one.error());
     if (std::ranges::find(out, *one) == out.end()) out.push_back(*one);
   }
   return out;
@@ -210,7 +210,7 @@ Done Action::run() {
   const Progress& progress = context_.progress;
   before_ = deployment_.status(rest_, client::kSlowMemberTimeout).sight;
   auto names = resolve();
-  if (!names) return tl::unexpected(names.error());
+  if (!names) return std::unexpected(names.error());
   if (names->empty()) {
     progress.say(options_.verb == deploy::Verb::thaw ? "nothing is frozen" : "everything is already running");
     return Exit::done;
@@ -235,12 +235,12 @@ Done Action::run() {
   context_.progress.restart_clock();
   for (const std::string& name : *names) {
     auto done = services_.act(options_.verb, name);
-    if (!done) return tl::unexpected(done.error());
+    if (!done) return std::unexpected(done.error());
     tell(*done);
   }
   if (watches) watch_failover(probe.get());
   if (!harms && options_.wait) {
-    if (auto back = watch_return(*names); !back) return tl::unexpected(back.error());
+    if (auto back = watch_return(*names); !back) return std::unexpected(back.error());
   }
   return Exit::done;
 }
@@ -248,7 +248,7 @@ Done Action::run() {
 Done run_verb(Context& context, const Deployment& deployment, const VerbOptions& options) {
   const os::ActAs act(deployment.identity());
   const auto services = deployment.control(context, options.verb, options.timeout_s);
-  if (!services) return tl::unexpected(services.error());
+  if (!services) return std::unexpected(services.error());
   return Action(context, options, deployment, **services).run();
 }
 
@@ -256,13 +256,13 @@ Done run_verb(Context& context, const Deployment& deployment, const VerbOptions&
 
 Done act_on(Context& context, const VerbOptions& options) {
   const auto found = deploy::find_deployment(context, options.target);
-  if (!found) return tl::unexpected(found.error());
+  if (!found) return std::unexpected(found.error());
   return run_verb(context, **found, options);
 }
 
 Done node_stop(Context& context, const deploy::NodeOptions& options) {
   const auto found = deploy::find_server_deployment(options);
-  if (!found) return tl::unexpected(found.error());
+  if (!found) return std::unexpected(found.error());
   return run_verb(context, **found, {.target = {}, .verb = deploy::Verb::stop, .what = {"all"}, .timeout_s = options.timeout_s});
 }
 

@@ -139,7 +139,7 @@ std::optional<RestartRequest> accept_restart_request(const Fd& listener, Duratio
   auto executable =
       message->descriptor ? Result<Fd>(std::move(message->descriptor)) : open_executable(installed_path(::getpid()));
   if (!executable) {
-    request.reply(tl::unexpected(executable.error()));
+    request.reply(std::unexpected(executable.error()));
     return std::nullopt;
   }
   request.executable = std::move(*executable);
@@ -148,9 +148,9 @@ std::optional<RestartRequest> accept_restart_request(const Fd& listener, Duratio
 
 Result<void> request_restart(const ProcessId& process, const Fd& executable) {
   const auto socket = connect_to_control(process);
-  if (!socket) return tl::unexpected(socket.error());
+  if (!socket) return std::unexpected(socket.error());
   if (auto sent = send_message(*socket, {"restart"}, executable.get()); !sent) return sent;
-  return expect_message(*socket, "ok", 50s).map([](const ControlMessage&) {});
+  return expect_message(*socket, "ok", 50s).transform([](const ControlMessage&) {});
 }
 
 }  // namespace pgdba::os

@@ -22,8 +22,8 @@ Error file_error(std::string_view what) {
   return Error{code, fmt::format("{}: {}", what, std::strerror(error))};
 }
 
-tl::unexpected<Error> system_error(std::string_view doing, const std::string& path) {
-  return tl::unexpected(file_error(fmt::format("cannot {} {}", doing, path)));
+std::unexpected<Error> system_error(std::string_view doing, const std::string& path) {
+  return std::unexpected(file_error(fmt::format("cannot {} {}", doing, path)));
 }
 
 }  // namespace
@@ -43,12 +43,12 @@ Result<void> fsync_folder(const std::string& path) {
 Result<void> replace_file(const std::string& path, std::string_view text, const Draft& draft, Error (*from_errno)(std::string_view what)) {
   ::unlink(draft.path.c_str());
   Fd file(::open(draft.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, draft.mode));
-  if (!file) return tl::unexpected(from_errno("cannot create " + draft.path));
+  if (!file) return std::unexpected(from_errno("cannot create " + draft.path));
   ::fchmod(file.get(), draft.mode);  // whatever the umask is
   auto give_up = [&](const std::string& what) {
     Error error = from_errno(what);
     ::unlink(draft.path.c_str());
-    return tl::unexpected(std::move(error));
+    return std::unexpected(std::move(error));
   };
   while (!text.empty()) {
     ssize_t written = ::write(file.get(), text.data(), text.size());
@@ -64,14 +64,14 @@ Result<void> replace_file(const std::string& path, std::string_view text, const 
 Result<void> copy_durably(int from, const std::string& to, const Draft& draft, Error (*from_errno)(std::string_view what)) {
   ::unlink(draft.path.c_str());
   Fd file(::open(draft.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, draft.mode));
-  if (!file) return tl::unexpected(from_errno("cannot create " + draft.path));
+  if (!file) return std::unexpected(from_errno("cannot create " + draft.path));
   ::fchmod(file.get(), draft.mode);
   ssize_t copied = ::ioctl(file.get(), FICLONE, from) == 0 ? 0 : 1;
   while (copied > 0 || (copied < 0 && errno == EINTR)) copied = ::sendfile(file.get(), from, nullptr, 1 << 24);
   if (copied < 0 || ::fsync(file.get()) != 0) {
     Error error = from_errno("cannot copy to " + draft.path);
     ::unlink(draft.path.c_str());
-    return tl::unexpected(std::move(error));
+    return std::unexpected(std::move(error));
   }
   file = Fd();  // a program cannot be run while it is open for writing
   return rename_durably(draft.path, to);
@@ -81,7 +81,7 @@ Result<void> copy_durably(const std::string& from, const std::string& to) {
   // A file that is missing here is no answer to anybody's question: it is tried again.
   const auto unavailable = [](std::string_view what) { return Error{Errc::unavailable, file_error(what).text}; };
   const Fd file(::open(from.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!file) return tl::unexpected(unavailable("cannot read " + from));
+  if (!file) return std::unexpected(unavailable("cannot read " + from));
   return copy_durably(file.get(), to, {.path = to + ".pgdba-tmp"}, unavailable);
 }
 
@@ -92,7 +92,7 @@ Result<void> write_durably(const std::string& path, std::string_view text) {
 
 Result<bool> write_if_different(const std::string& path, std::string_view text) {
   if (auto there = read_data_file(path); there && *there == text) return false;
-  if (auto written = write_durably(path, text); !written) return tl::unexpected(written.error());
+  if (auto written = write_durably(path, text); !written) return std::unexpected(written.error());
   return true;
 }
 

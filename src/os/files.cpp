@@ -36,7 +36,7 @@ Error errno_error(std::string_view what) {
   return Error{code, errno_text(what)};
 }
 
-tl::unexpected<Error> fail_errno(Errc code, std::string_view what) {
+std::unexpected<Error> fail_errno(Errc code, std::string_view what) {
   return fail(code, errno_text(what));
 }
 
@@ -69,7 +69,7 @@ std::string read_prefix(const std::string& path, size_t limit) {
 Result<std::string> read_file(const std::string& path, size_t limit) {
   const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   std::string out;
-  if (!file || !read_up_to(file, limit + 1, out)) return tl::unexpected(errno_error("cannot read " + path));
+  if (!file || !read_up_to(file, limit + 1, out)) return std::unexpected(errno_error("cannot read " + path));
   if (out.size() > limit) return fail(Errc::invalid, fmt::format("{} is longer than {} bytes", path, limit));
   return out;
 }
@@ -87,15 +87,15 @@ Result<void> make_private_folder(const std::string& path) {
   std::filesystem::create_directories(folder_of(path), error);
   if (error) return fail(Errc::denied, fmt::format("cannot create {}: {}", folder_of(path), error.message()));
   if (::mkdir(path.c_str(), 0700) == 0) return {};
-  if (errno != EEXIST) return tl::unexpected(errno_error("cannot create " + path));
+  if (errno != EEXIST) return std::unexpected(errno_error("cannot create " + path));
   struct stat info {};
-  if (::lstat(path.c_str(), &info) != 0) return tl::unexpected(errno_error("cannot stat " + path));
+  if (::lstat(path.c_str(), &info) != 0) return std::unexpected(errno_error("cannot stat " + path));
   if (!S_ISDIR(info.st_mode)) return fail(Errc::denied, path + " is not a directory");
   if (info.st_uid != ::geteuid()) {
     return fail(Errc::denied, fmt::format("{} belongs to another user (uid {})", path, info.st_uid));
   }
   if ((info.st_mode & 022) != 0 && ::chmod(path.c_str(), 0700) != 0)
-    return tl::unexpected(errno_error("cannot set permissions of " + path));
+    return std::unexpected(errno_error("cannot set permissions of " + path));
   return {};
 }
 
@@ -140,11 +140,11 @@ bool is_folder(const std::string& path) {
 
 Result<FileLock> FileLock::take(const std::string& path, Duration patience, const std::function<void(pid_t)>& on_wait) {
   Fd fd(::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
-  if (!fd) return tl::unexpected(errno_error("cannot open the lock file " + path));
+  if (!fd) return std::unexpected(errno_error("cannot open the lock file " + path));
   auto give_up = boot_now() + patience;
   bool told = false;
   while (::flock(fd.get(), LOCK_EX | LOCK_NB) != 0) {
-    if (errno != EWOULDBLOCK && errno != EINTR) return tl::unexpected(errno_error("cannot lock " + path));
+    if (errno != EWOULDBLOCK && errno != EINTR) return std::unexpected(errno_error("cannot lock " + path));
     char text[32] = {};
     ssize_t n = ::pread(fd.get(), text, sizeof text - 1, 0);
     auto pid = n > 0 ? parse_int(trim(std::string_view(text, static_cast<size_t>(n)))).value_or(0) : 0;

@@ -36,7 +36,7 @@ class Fd {
 
 std::string errno_text(std::string_view what);  // "what: Permission denied"
 Error errno_error(std::string_view what);       // with the code that fits errno
-tl::unexpected<Error> fail_errno(Errc code, std::string_view what);
+std::unexpected<Error> fail_errno(Errc code, std::string_view what);
 
 bool exists(const std::string& path);     // follows no link
 bool target_exists(const std::string& path);  // follows links

@@ -117,7 +117,7 @@ std::string command_line(pid_t pid) {
 
 Result<Fd> open_pidfd(const ProcessId& id) {
   Fd fd(static_cast<int>(::syscall(SYS_pidfd_open, id.pid, 0)));
-  if (!fd) return tl::unexpected(errno_error(fmt::format("process {}", id.pid)));
+  if (!fd) return std::unexpected(errno_error(fmt::format("process {}", id.pid)));
   // The descriptor holds whoever has the pid now; it is ours if the start time says so after it was opened.
   auto stat = read_stat(id.pid);
   if (!stat || stat->id != id || stat->gone())

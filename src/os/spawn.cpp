@@ -166,7 +166,7 @@ Errc errc_of(int error) {
 
 Result<Spawned> spawn(SpawnPlan plan) {
   for (Fd* fd : {&plan.in, &plan.out, &plan.err}) {
-    if (auto moved = above_stdio(*fd); !moved) return tl::unexpected(moved.error());
+    if (auto moved = above_stdio(*fd); !moved) return std::unexpected(moved.error());
   }
   // Root acts as another user. With different real and effective ids the loader would ignore $ORIGIN and
   // LD_LIBRARY_PATH, and a shell would become root again.

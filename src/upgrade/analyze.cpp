@@ -22,11 +22,11 @@ Result<void> analyze_database(Job& job, const std::string& database, Column& war
   const SessionSettings settings = {{"search_path", std::string(kDatabaseDefault)}};
   if (query(job, "ANALYZE", database, settings)) return {};
   const auto tables = query(job, kAnalyzableTables, database);
-  if (!tables) return tl::unexpected(tables.error());
+  if (!tables) return std::unexpected(tables.error());
   for (const std::string& table : *tables) {
     const auto analyzed = query(job, "ANALYZE " + table, database, settings);
     if (analyzed) continue;
-    if (const auto connected = query(job, "SELECT 1"); !connected) return tl::unexpected(connected.error());
+    if (const auto connected = query(job, "SELECT 1"); !connected) return std::unexpected(connected.error());
     warnings.push_back(fmt::format("could not analyze table {}: {}", table, analyzed.error().text));
   }
   return {};
@@ -36,7 +36,7 @@ Result<void> analyze_database(Job& job, const std::string& database, Column& war
 
 Answer analyze_job(Job& job) {
   const auto databases = connectable_databases(job);
-  if (!databases) return tl::unexpected(databases.error());
+  if (!databases) return std::unexpected(databases.error());
   // From version 18 on, pg_upgrade keeps most statistics. Before that, rough ones are better than waiting for exact
   // ones. Errors are reported by the second pass.
   if (!pg_has(job.member.integer("postgres"), PgFeature::upgrade_keeps_statistics)) {
@@ -47,9 +47,9 @@ Answer analyze_job(Job& job) {
   }
   Column warnings;
   for (const std::string& database : *databases) {
-    if (auto done = analyze_database(job, database, warnings); !done) return tl::unexpected(done.error());
+    if (auto done = analyze_database(job, database, warnings); !done) return std::unexpected(done.error());
   }
-  return query_all_databases(job, kOutdatedExtensions).map([&](const Column& outdated) {
+  return query_all_databases(job, kOutdatedExtensions).transform([&](const Column& outdated) {
     warnings.insert(warnings.end(), outdated.begin(), outdated.end());
     return warnings_json(warnings);
   });

@@ -51,14 +51,14 @@ constexpr const char* kLosses = R"(
 
 Result<pg::Install> find_new_programs(const Job& job) {
   const int wanted = static_cast<int>(job.order.integer("to"));
-  if (auto known = check_known_pg_version(wanted); !known) return tl::unexpected(known.error());
+  if (auto known = check_known_pg_version(wanted); !known) return std::unexpected(known.error());
   const std::string bin_dir = job.order.text("bin_dir");
   auto install = pg::find_install(bin_dir, bin_dir.empty() ? wanted : 0);
   if (!install && bin_dir.empty())
     return fail(Errc::denied, fmt::format("PostgreSQL {} is not installed: {}, or use --pg-bin-dir", wanted,
                                           os::install_hint(os::Package::postgres, wanted)));
   if (!install) return install;
-  if (auto known = check_known_pg_version(install->major()); !known) return tl::unexpected(known.error());
+  if (auto known = check_known_pg_version(install->major()); !known) return std::unexpected(known.error());
   if (wanted != 0 && install->major() != wanted)
     return fail(Errc::denied, fmt::format("{} has PostgreSQL {}, not {}", bin_dir, install->major(), wanted));
   if (install->major() <= job.member.integer("postgres"))
@@ -85,13 +85,13 @@ Result<void> check_directories(Job& job, int major) {
   }
   if (auto unused = check_tablespaces_unused(layout.data_dir, major); !unused) return unused;
   const auto sizes = query_all_databases(job, kCatalogSize);
-  if (!sizes) return tl::unexpected(sizes.error());
+  if (!sizes) return std::unexpected(sizes.error());
   uint64_t bytes =
       uint64_t{192} << 20;  // initdb, a copy and WAL; the catalogs need space for their dump, their WAL and themselves
   for (const std::string& size : *sizes) bytes += 3 * static_cast<uint64_t>(parse_int(size).value_or(0));
   if (pg_gains(job.member.integer("postgres"), major, PgFeature::wide_multixact_offsets)) {
     const auto size = query(job, kRewrittenMultixactSize);
-    if (!size) return tl::unexpected(size.error());
+    if (!size) return std::unexpected(size.error());
     for (const std::string& row : *size) bytes += static_cast<uint64_t>(parse_int(row).value_or(0));
   }
   return job.check_room(bytes);
@@ -127,10 +127,10 @@ Result<void> check_parameter_names(const Job& job) {
 Answer check_member(Job& job) {
   const Workspace work(job.layout);
   const auto install = find_new_programs(job);
-  if (!install) return tl::unexpected(install.error());
+  if (!install) return std::unexpected(install.error());
   const bool leads = job.member.boolean("leads");
   const auto obstacles = query(job, kObstacles);
-  if (!obstacles) return tl::unexpected(obstacles.error());
+  if (!obstacles) return std::unexpected(obstacles.error());
   if (!obstacles->empty()) return fail(Errc::denied, join(*obstacles, "; "));
   auto good = check_directories(job, install->major());
   if (good) good = check_parameter_names(job);
@@ -141,7 +141,7 @@ Answer check_member(Job& job) {
     return os::fail_errno(Errc::denied, "could not create a hard link in " + work.root);
   if (!good) return backup::answer_of(good);
   auto warnings = try_member_start(job, *install);
-  if (!warnings) return tl::unexpected(warnings.error());
+  if (!warnings) return std::unexpected(warnings.error());
   if (job.member["plan"].boolean("enabled")) good = backup::check_pgbackrest_supports(job, work.new_data());
   if (!good) return backup::answer_of(good);
   if (leads) {
@@ -153,7 +153,7 @@ Answer check_member(Job& job) {
   const bool keeps_logical = pg_has(job.member.integer("postgres"), PgFeature::upgrade_keeps_logical_replication);
   const auto losses =
       query(job, fmt::format(kLosses, keeps_logical, net::quote_literal(job.order.text("member_slots"))));
-  if (!losses) return tl::unexpected(losses.error());
+  if (!losses) return std::unexpected(losses.error());
   warnings->insert(warnings->begin(), losses->begin(), losses->end());
   wire::JsonValue out = warnings_json(*warnings);
   return out.set("bin_dir", install->bin_dir).set("to", install->major()).set("started", true);  // read by 1.0.0

@@ -20,7 +20,7 @@ namespace {
 Result<std::string> new_system_identifier(Job& job) {
   const auto control = job.runner.run(
       {pg::program_path(job.order.text("bin_dir"), "pg_controldata"), Workspace(job.layout).new_data()}, 1min);
-  return control.and_then(pg::parse_controldata).map([](const pg::ControlData& data) {
+  return control.and_then(pg::parse_controldata).transform([](const pg::ControlData& data) {
     return std::to_string(data.file.system_id);
   });
 }
@@ -44,11 +44,11 @@ Result<std::string> old_next_xid(Job& job) {
 // U2
 Result<void> convert_without_writes(Job& job) {
   const auto before = old_next_xid(job);
-  if (!before) return tl::unexpected(before.error());
+  if (!before) return std::unexpected(before.error());
   const auto after = run_pg_upgrade(job, job.order.text("bin_dir"), Mode::link).and_then([&](const Column&) {
     return old_next_xid(job);
   });
-  if (!after) return tl::unexpected(after.error());
+  if (!after) return std::unexpected(after.error());
   if (*after == *before) return {};
   return fail(Errc::conflict, fmt::format("the old cluster was modified while pg_upgrade ran: its next transaction ID "
                                           "changed from {} to {}",
@@ -65,7 +65,7 @@ Result<void> archive_remaining_wal(Job& job) {
     const std::string name = mark.substr(0, mark.rfind('.'));
     const std::string script = "cd \"$0\" || exit; " + pg::fill_command(command, "pg_wal/" + name, name);
     if (auto ran = job.runner.run({"sh", "-c", script, job.layout.data_dir}, 30s); !ran)
-      return tl::unexpected(std::move(ran.error()).context("could not archive " + name));
+      return std::unexpected(std::move(ran.error()).context("could not archive " + name));
     if (auto marked = os::rename_durably(status + mark, status + name + ".done"); !marked) return marked;
   }
   return {};
@@ -88,8 +88,8 @@ Answer prepare_job(Job& job) {
   if (done)
     done =
         query(job, "CHECKPOINT").and_then([&](const Column&) { return os::FileSystem(job.layout.state_dir).sync(); });
-  if (!done || !leads) return done.map([&] { return out; });
-  return new_system_identifier(job).map(
+  if (!done || !leads) return done.transform([&] { return out; });
+  return new_system_identifier(job).transform(
       [&](const std::string& id) { return wire::JsonValue(out.set("new_system", id)); });
 }
 

@@ -18,7 +18,7 @@ Result<Column> query(Job& job, const std::string& sql, const std::string& databa
     if (setting.second != kDatabaseDefault) target.settings.push_back(setting);
   }
   auto rows = job.runner.ask(std::move(target), sql, backup::kLongWork);
-  if (!rows) return tl::unexpected(std::move(rows.error()).context("database " + database));
+  if (!rows) return std::unexpected(std::move(rows.error()).context("database " + database));
   return first_column(*rows);
 }
 

@@ -42,7 +42,7 @@ Result<void> build_directory(const Workspace& work, const std::vector<ManifestEn
     }
     if (result != 0) return os::fail_errno(Errc::unavailable, "could not create " + path);
   }
-  return transfer.flush().map(
+  return transfer.flush().transform(
       [&] { backup::say(fmt::format("linked {} and copied {}", human_bytes(linked), human_bytes(copied))); });
 }
 
@@ -51,9 +51,9 @@ Result<void> build_directory(const Workspace& work, const std::vector<ManifestEn
 Answer link_job(Job& job) {
   const Workspace work(job.layout);
   auto transfer = Transfer::open(job);
-  if (!transfer) return tl::unexpected(transfer.error());
+  if (!transfer) return std::unexpected(transfer.error());
   const auto manifest = transfer->fetch_manifest();
-  if (!manifest) return tl::unexpected(manifest.error());
+  if (!manifest) return std::unexpected(manifest.error());
   auto done = work.create();
   if (done) done = work.begin(static_cast<int>(job.order.integer("to")));
   if (done) done = build_directory(work, *manifest, *transfer);

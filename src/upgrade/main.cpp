@@ -10,7 +10,7 @@ namespace {
 template <Answer (*Run)(Job&), int WaitSeconds = 300>
 Answer with_workspace_lock(Job& job) {
   const auto lock = job.turn("upgrade", std::chrono::seconds(WaitSeconds));
-  return lock ? Run(job) : tl::unexpected(lock.error());
+  return lock ? Run(job) : std::unexpected(lock.error());
 }
 
 // That removal has no upgrade record. With one, clients are waiting.

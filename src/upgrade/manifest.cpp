@@ -77,7 +77,7 @@ Result<void> write_manifest(const Workspace& work) {
   std::ranges::copy_if(os::list_folder(work.new_data()), std::back_inserter(top), is_cluster_entry);
   const auto old_files = list_files(work.layout.data_dir, {"base", "global", "pg_tblspc"});
   const auto new_files = old_files ? list_files(work.new_data(), top) : old_files;
-  if (!new_files) return tl::unexpected(new_files.error());
+  if (!new_files) return std::unexpected(new_files.error());
   std::map<std::pair<dev_t, ino_t>, std::string_view> old_paths;
   for (const ListedFile& file : *old_files) old_paths[{file.info.st_dev, file.info.st_ino}] = file.path;
   std::string text;

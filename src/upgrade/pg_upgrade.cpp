@@ -158,12 +158,12 @@ Result<void> create_new_cluster(Job& job, const pg::Install& install) {
   const auto facts = job.ask(job.socket(), kInitdbFacts).and_then([](const net::Rows& rows) {
     return wire::parse_json_value(rows.text(0, "facts").value_or(""));
   });
-  if (!facts) return tl::unexpected(facts.error());
+  if (!facts) return std::unexpected(facts.error());
   if (auto created = work.create(); !created) return created;
   std::vector<std::string> argv = initdb_options(*facts, install.major());
   argv.insert(argv.begin(), {install.program("initdb"), "--pgdata=" + work.new_data()});
   if (auto ran = job.runner.run(std::move(argv), 10min, {{kProcessMarker, work.root}}); !ran)
-    return tl::unexpected(ran.error());
+    return std::unexpected(ran.error());
   wire::JsonValue settings = (*facts)["settings"];
   if (pg_gains(job.member.integer("postgres"), install.major(), PgFeature::halved_lock_table)) {
     const int64_t locks = parse_int(settings.text("max_locks_per_transaction")).value_or(0);
@@ -203,7 +203,7 @@ Result<Column> run_pg_upgrade(Job& job, const std::string& bin_dir, Mode mode) {
   if (written)
     written = os::write_atomic(work.file("pgpass"), pg::passfile_line({"*", job.socket().port}, job.login("superuser")),
                                0600, false);
-  if (!written) return tl::unexpected(written.error());
+  if (!written) return std::unexpected(written.error());
   std::string output;
   const auto ran = job.runner.run(std::move(argv), backup::kLongWork, upgrade_environment(job),
                                   [&](const std::string& so_far) { output = so_far; });

@@ -32,7 +32,7 @@ constexpr const char* kDisableSubscriptions = "UPDATE pg_subscription SET subena
 // Loads the libraries that the data needs. Returns warnings.
 Result<Column> check_kept_databases(TrialServer& server, int major) {
   const auto column = [&](const std::string& sql, const std::string& database) {
-    return server.query(sql, pg::own_session_settings(major), database).map(first_column);
+    return server.query(sql, pg::own_session_settings(major), database).transform(first_column);
   };
   auto databases = column("SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2", "template1");
   if (!databases) return databases;
@@ -40,7 +40,7 @@ Result<Column> check_kept_databases(TrialServer& server, int major) {
     const auto loaded = column(kFunctionLibraries, database).and_then([&](const Column& statements) {
       return column(join(statements, ";") + "; SELECT 1", database);
     });
-    if (!loaded) return tl::unexpected(Error(loaded.error()).context("database " + database));
+    if (!loaded) return std::unexpected(Error(loaded.error()).context("database " + database));
   }
   auto warnings = column(kSubscriptionWarnings, "template1");
   if (!warnings) return warnings;
@@ -76,19 +76,19 @@ Result<Column> start_kept_data(Job& job, const std::map<std::string, std::string
   if (!os::exists(job.layout.standby_signal()))
     return fail(Errc::conflict, job.layout.standby_signal() + " is missing");
   const auto install = pg::find_member_install(job.layout, job.order.text("configured_bin_dir"));
-  if (!install) return tl::unexpected(install.error());
+  if (!install) return std::unexpected(install.error());
   net::Loop& loop = job.runner.loop();
   // The agent also omits the parameters that only the new version has.
   const auto parameters = net::run_blocking(
       loop, pg::check_parameters(loop, *install, job.layout.run_dir, wanted, loop.after(1min)), loop.after(2min));
-  if (!parameters) return tl::unexpected(parameters.error());
+  if (!parameters) return std::unexpected(parameters.error());
   const auto control =
       job.runner.run({install->program("pg_controldata"), job.layout.data_dir}, 1min, {{"LANGUAGE", ""}});
-  if (!control) return tl::unexpected(control.error());
+  if (!control) return std::unexpected(control.error());
   auto options = os::make_private_folder(job.scratch.path).and_then([&] {
     return write_member_settings(job, job.scratch.path + "/trial.conf", parameters->good);
   });
-  if (!options) return tl::unexpected(options.error());
+  if (!options) return std::unexpected(options.error());
   // A standby does not start with lower values than its primary had.
   for (const auto& [name, value] : backup::control_file_settings(*control))
     options->push_back(fmt::format("--{}={}", name, value));
@@ -96,7 +96,7 @@ Result<Column> start_kept_data(Job& job, const std::map<std::string, std::string
   TrialServer server(job, *install, job.layout.data_dir, job.login("superuser").user);
   return server.start(*options, job.order.text("access_rules"))
       .and_then([&] { return check_kept_databases(server, install->major()); })
-      .and_then([&](const Column& warnings) { return server.stop().map([&] { return warnings; }); });
+      .and_then([&](const Column& warnings) { return server.stop().transform([&] { return warnings; }); });
 }
 
 }  // namespace
@@ -106,7 +106,7 @@ Answer rehearse_job(Job& job) {
   const auto as_primary = new_parameters(job), as_replica = new_parameters(job, "new_replica_parameters");
   auto warnings = as_replica == as_primary ? Result<Column>() : start_kept_data(job, as_replica);
   if (warnings) warnings = start_kept_data(job, as_primary);
-  return warnings.map(warnings_json).map_error([&](const Error& error) {
+  return warnings.transform(warnings_json).transform_error([&](const Error& error) {
     return Error{Errc::denied, fmt::format("PostgreSQL {} does not start with the kept data: {}",
                                            pg::data_dir_major(job.layout.data_dir), error.text)};
   });
@@ -127,18 +127,18 @@ Answer restore_passwords_job(Job& job) {
   if (saved.text("id") != job.order.text("id")) saved = nullptr;
   if (!saved["warnings"].is_null()) return wire::JsonValue().set("warnings", saved["warnings"]);
   const auto own_passwords = own_password_statements(job);
-  if (!own_passwords) return tl::unexpected(own_passwords.error());
+  if (!own_passwords) return std::unexpected(own_passwords.error());
   const SessionSettings settings = {
       {"log_statement", "none"}, {"log_min_error_statement", "panic"}, {"lock_timeout", "10s"}};
   const auto subscriptions = query(job, kSubscriptionWarnings, "template1");
-  if (!subscriptions) return tl::unexpected(subscriptions.error());
+  if (!subscriptions) return std::unexpected(subscriptions.error());
   const std::string passwords = saved.text("statements", *own_passwords + backup::kRevertedPasswordsQuery);
   auto warnings = query(job, fmt::format("{}; {}", kDisableSubscriptions, passwords), "template1", settings);
-  if (!warnings) return tl::unexpected(warnings.error());
+  if (!warnings) return std::unexpected(warnings.error());
   warnings->insert(warnings->end(), subscriptions->begin(), subscriptions->end());
   wire::JsonValue result = warnings_json(*warnings);
   result.set("id", job.order.text("id"));
-  return os::write_durably(saved_passwords_file(job), wire::format_json_value(result)).map([&] { return result; });
+  return os::write_durably(saved_passwords_file(job), wire::format_json_value(result)).transform([&] { return result; });
 }
 
 }  // namespace pgdba::upgrade

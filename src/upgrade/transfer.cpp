@@ -16,7 +16,7 @@ constexpr size_t kRangesPerRequest = 2000;
 
 Result<void> check_source_reachable(Job& job) {
   return Transfer::open(job).and_then(
-      [](Transfer transfer) { return transfer.send("/liveness", {}).map([](const net::Response&) {}); });
+      [](Transfer transfer) { return transfer.send("/liveness", {}).transform([](const net::Response&) {}); });
 }
 
 Transfer::Transfer(Job& job, net::Url url, std::shared_ptr<net::TlsContext> tls)
@@ -24,7 +24,7 @@ Transfer::Transfer(Job& job, net::Url url, std::shared_ptr<net::TlsContext> tls)
 
 Result<Transfer> Transfer::open(Job& job) {
   auto url = net::parse_url(job.order.text("source_url"));
-  if (!url) return tl::unexpected(url.error());
+  if (!url) return std::unexpected(url.error());
   if (!url->tls) return Transfer(job, *url, nullptr);
   const wire::JsonValue& given = job.order["tls"];
   net::TlsClientOptions options;
@@ -33,7 +33,7 @@ Result<Transfer> Transfer::open(Job& job) {
   options.key_file = given.text("keyfile");
   options.key_password = Secret(given.text("keyfile_password"));
   options.verify = !given.boolean("insecure");
-  return net::TlsContext::client(options).map([&](const auto& tls) { return Transfer(job, *url, tls); });
+  return net::TlsContext::client(options).transform([&](const auto& tls) { return Transfer(job, *url, tls); });
 }
 
 Result<net::Response> Transfer::send(std::string_view path, net::Request request) {
@@ -41,7 +41,7 @@ Result<net::Response> Transfer::send(std::string_view path, net::Request request
   url_.target = path;
   auto response = net::run_blocking(loop, client_->request(url_, std::move(request), loop.after(30s)), loop.after(31s));
   if (!response)
-    return tl::unexpected(
+    return std::unexpected(
         std::move(response.error()).context("could not reach the primary's agent at " + url_.origin()));
   return response;
 }
@@ -55,7 +55,7 @@ Result<std::string> Transfer::fetch(const std::vector<Range>& ranges) {
   request.headers.emplace_back("Authorization", net::basic_auth("upgrade", Secret(job_.order.text("token"))));
   request.body = wire::format_json_value(list, JsonStyle::compact);
   auto response = send(wire::kUpgradeFilesPath, std::move(request));
-  if (!response) return tl::unexpected(response.error());
+  if (!response) return std::unexpected(response.error());
   if (response->status != 200)
     return fail(Errc::unavailable, "could not fetch files from the primary: " + response->body);
   return std::move(response->body);
@@ -64,7 +64,7 @@ Result<std::string> Transfer::fetch(const std::vector<Range>& ranges) {
 Result<std::vector<ManifestEntry>> Transfer::fetch_manifest() {
   for (std::string text;;) {
     const auto part = fetch({{kManifest, text.size(), wire::kUpgradeFileBytes}});
-    if (!part) return tl::unexpected(part.error());
+    if (!part) return std::unexpected(part.error());
     text += *part;
     if (part->size() < wire::kUpgradeFileBytes) return parse_manifest(text);
   }
@@ -85,7 +85,7 @@ Result<void> Transfer::copy(const ManifestEntry& file) {
 
 Result<void> Transfer::flush() {
   const auto bytes = fetch(batch_);
-  if (!bytes) return tl::unexpected(bytes.error());
+  if (!bytes) return std::unexpected(bytes.error());
   if (bytes->size() != std::exchange(batch_bytes_, 0))
     return fail(Errc::invalid, "a file changed on the primary during the transfer");
   const Workspace work(job_.layout);

@@ -50,7 +50,7 @@ Result<void> SchemaTrial::run_program(const char* program, std::vector<std::stri
   if (ran) return {};
   // pg_restore names the object only in this line.
   const size_t entry = output.rfind("from TOC entry");
-  if (entry == std::string::npos) return tl::unexpected(ran.error());
+  if (entry == std::string::npos) return std::unexpected(ran.error());
   return fail(Errc::invalid,
               fmt::format("{} ({})", ran.error().text, output.substr(entry, output.find('\n', entry) - entry)));
 }
@@ -78,7 +78,7 @@ Result<void> SchemaTrial::restore_roles() {
 
 Result<void> SchemaTrial::create_tablespaces() {
   const auto tablespaces = query(job_, kTablespaces);
-  if (!tablespaces) return tl::unexpected(tablespaces.error());
+  if (!tablespaces) return std::unexpected(tablespaces.error());
   for (const std::string& tablespace : *tablespaces) {
     const std::string oid = tablespace.substr(0, tablespace.find(' ')), location = work_.file("tablespace." + oid);
     std::vector<std::string> options = {"--no-psqlrc", "--set=ON_ERROR_STOP=on", "--dbname=template1"};
@@ -106,12 +106,12 @@ Result<void> SchemaTrial::restore_database(const std::string& name) {
   options.push_back(dump_file_);
   return dump("pg_dump", dump_options)
       .and_then([&] { return restore("pg_restore", options); })
-      .map_error([&](Error error) { return std::move(error).context("database " + name); });
+      .transform_error([&](Error error) { return std::move(error).context("database " + name); });
 }
 
 Result<void> SchemaTrial::run() {
   const auto databases = query(job_, kRestoreOrder);
-  if (!databases) return tl::unexpected(databases.error());
+  if (!databases) return std::unexpected(databases.error());
   std::vector<std::string> options = upgrade_server_options();
   options.insert(options.end(), {"-b", "--fsync=off", "--full_page_writes=off", "--archive_mode=off"});
   auto done = server_.start(options);
@@ -127,7 +127,7 @@ Result<void> SchemaTrial::run() {
 
 Result<void> try_schema_restore(Job& job, const pg::Install& install) {
   backup::say(fmt::format("restoring the schema into an empty PostgreSQL {}", install.major()));
-  return SchemaTrial(job, install).run().map_error([&](Error error) {
+  return SchemaTrial(job, install).run().transform_error([&](Error error) {
     return std::move(error).context(fmt::format("the schema cannot be restored in PostgreSQL {}", install.major()));
   });
 }

@@ -107,7 +107,7 @@ Result<void> TrialServer::start(const std::vector<std::string>& options, const s
   spec.cwd = data_dir_;
   spec.parent_death_signal = SIGQUIT;
   auto started = net::Process::start(job_.runner.loop(), std::move(spec));
-  if (!started) return tl::unexpected(std::move(started.error()).context(install_.program("postgres")));
+  if (!started) return std::unexpected(std::move(started.error()).context(install_.program("postgres")));
   process_ = std::move(*started);
   auto ready = wait_ready(access_rules);
   if (!ready) (void)stop();
@@ -203,7 +203,7 @@ Result<std::vector<std::string>> write_member_settings(const Job& job, const std
                                                        const std::map<std::string, std::string>& parameters) {
   std::string text = pg::setting_line("include_if_exists", base_configuration(job.layout));
   for (const auto& [name, value] : parameters) text += pg::setting_line(name, value);
-  return os::write_atomic(path, text, 0600, false).map([&] {
+  return os::write_atomic(path, text, 0600, false).transform([&] {
     return std::vector<std::string>{"--config_file=" + path, "--ident_file=" + job.layout.ident_conf()};
   });
 }

@@ -117,11 +117,11 @@ Result<void> start_with_member_settings(Job& job, const pg::Install& install, co
   const Workspace work(job.layout);
   const std::string configuration = work.file("trial.conf");
   auto options = write_member_settings(job, configuration, parameters);
-  if (!options) return tl::unexpected(options.error());
+  if (!options) return std::unexpected(options.error());
   options->emplace_back("--archive_mode=off");
   resolve_outside_paths(job, configuration, *options);
   const auto rules = os::read_file(job.layout.live_hba_conf());
-  if (!rules) return tl::unexpected(rules.error());
+  if (!rules) return std::unexpected(rules.error());
   const int64_t needed = parse_int(server.configured_value(*options, "shared_buffers")).value_or(0) * 8192;
   if (needed < spare_memory()) {
     auto started = server.start(*options, *rules);
@@ -138,7 +138,7 @@ Result<void> start_with_member_settings(Job& job, const pg::Install& install, co
   }
   net::Loop& loop = job.runner.loop();
   const auto fault = net::run_blocking(loop, pg::try_settings(loop, trial, loop.after(1min)), loop.after(2min));
-  if (!fault) return tl::unexpected(fault.error());
+  if (!fault) return std::unexpected(fault.error());
   if (const std::optional<pg::SettingFault>& found = *fault)
     return fail(Errc::invalid, found->text + (found->setting.empty() ? "" : " (parameter \"" + found->setting + "\")"));
   warnings.push_back(fmt::format(
@@ -170,15 +170,15 @@ Result<Column> try_member_start(Job& job, const pg::Install& install) {
   const auto statements =
       query_all_databases(job, fmt::format("{} UNION {} UNION {}", kRequirements, kFunctionLibraries,
                                            preloaded_libraries_query("session_preload_libraries")));
-  if (!statements) return tl::unexpected(statements.error());
+  if (!statements) return std::unexpected(statements.error());
   const auto plugins = query(job, preloaded_libraries_query("local_preload_libraries"));
   const std::string directory = work.file("trial");
-  if (auto created = create_trial_directory(work, directory); !created) return tl::unexpected(created.error());
+  if (auto created = create_trial_directory(work, directory); !created) return std::unexpected(created.error());
   Column warnings = overridden_changes(job);
   TrialServer server(job, install, directory, bootstrap_superuser(work));
   auto started = start_with_member_settings(job, install, directory, new_parameters(job), server, warnings);
   const bool running = started.has_value();
-  if (running) started = server.query("SELECT 1").map([](const net::Rows&) {});
+  if (running) started = server.query("SELECT 1").transform([](const net::Rows&) {});
   if (!started) {
     std::string cause = started.error().text;
     if (const size_t file = cause.find(" in file \"" + work.root); file != std::string::npos)
@@ -198,7 +198,7 @@ Result<Column> try_member_start(Job& job, const pg::Install& install) {
   return server.stop()
       .and_then([&] { return try_replica_start(job, install, directory, server, warnings); })
       .and_then([&] { return os::remove_tree(directory); })
-      .map([&] { return warnings; });
+      .transform([&] { return warnings; });
 }
 
 }  // namespace pgdba::upgrade

@@ -130,7 +130,7 @@ Result<void> Workspace::stop_processes() const {
   }
   if (found.empty()) return {};
   os::wait_gone(signaled, 10s);
-  return os::kill_node(mark, 30s).map([](const auto&) {});
+  return os::kill_node(mark, 30s).transform([](const auto&) {});
 }
 
 Result<void> Workspace::remove() const {

@@ -53,7 +53,7 @@ bool is_blank(std::string_view text) {
 Result<Member> parse_member(std::string_view text) {
   if (text.size() <= kMaxValue && text.starts_with("postgres")) return parse_legacy_member(text);
   auto object = parse_json_object(text, kMaxValue);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   Member m;
   m.conn_url = text_of(*object, "conn_url").value_or("");
   m.api_url = text_of(*object, "api_url").value_or("");
@@ -128,7 +128,7 @@ Result<model::SyncState> parse_sync(std::string_view text) {
   model::SyncState sync;
   if (is_blank(text)) return sync;
   auto object = parse_json_object(text, kMaxValue);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   sync.leader = text_of(*object, "leader").value_or("");
   if (sync.leader.empty()) return sync;
   if (const js::value* quorum = find(*object, "quorum"); quorum && !quorum->is_null()) {
@@ -169,7 +169,7 @@ std::string format_sync(const model::SyncState& sync) {
 
 Result<model::Status> parse_status(std::string_view text) {
   auto value = parse_json(text, kMaxValue);
-  if (!value) return tl::unexpected(value.error());
+  if (!value) return std::unexpected(value.error());
   model::Status status;
   if (auto optime = lsn_of(*value)) return model::Status{.optime = *optime, .slots = {}, .retain_slots = {}};
   const js::object* object = value->if_object();
@@ -223,7 +223,7 @@ Result<model::FailoverRequest> parse_failover(std::string_view text) {
   auto value = parse_json(text, kMaxValue);
   if (!value) {  // "leader:candidate", either may be empty
     auto colon = text.find(':');
-    if (text.find_first_of("{}[]\"") != std::string_view::npos) return tl::unexpected(value.error());
+    if (text.find_first_of("{}[]\"") != std::string_view::npos) return std::unexpected(value.error());
     request.leader = trim(text.substr(0, colon));
     if (colon != std::string_view::npos) request.candidate = trim(text.substr(colon + 1));
     return request;
@@ -258,7 +258,7 @@ Result<std::vector<model::HistoryLine>> parse_history(std::string_view text) {
   std::vector<model::HistoryLine> lines;
   if (is_blank(text)) return lines;
   auto value = parse_json(text, kMaxValue);
-  if (!value) return tl::unexpected(value.error());
+  if (!value) return std::unexpected(value.error());
   const js::array* array = value->if_array();
   if (!array) return fail(Errc::invalid, fmt::format("expected a list, got {}", kind_name(*value)));
   for (const js::value& item : *array) {
@@ -292,7 +292,7 @@ std::string format_history(const std::vector<model::HistoryLine>& lines) {
 
 Result<std::map<std::string, std::string>> parse_failsafe(std::string_view text) {
   auto object = parse_json_object(text, kMaxValue);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   std::map<std::string, std::string> members;
   for (const js::key_value_pair& item : *object) {
     if (item.value().is_string())

@@ -254,7 +254,7 @@ ConfigReading read_object(const js::object& object, const DynamicConfig& base) {
 
 Result<ConfigReading> parse_dynamic_config(std::string_view json, const DynamicConfig& base) {
   auto object = parse_json_object(json, kMaxConfig);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   return read_object(*object, base);
 }
 

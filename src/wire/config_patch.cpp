@@ -100,9 +100,9 @@ void diff(const js::object& before, const js::object& after, const std::string& 
 
 Result<PatchedConfig> patch_config(std::string_view config, std::string_view patch) {
   auto target = parse_json_object(config, kMaxConfig);
-  if (!target) return tl::unexpected(std::move(target.error()).context("the current configuration"));
+  if (!target) return std::unexpected(std::move(target.error()).context("the current configuration"));
   auto changes = parse_json_object(patch, kMaxConfig);
-  if (!changes) return tl::unexpected(std::move(changes.error()).context("the patch"));
+  if (!changes) return std::unexpected(std::move(changes.error()).context("the patch"));
   PatchedConfig out;
   out.changed = merge(*target, *changes);
   out.json = to_json(js::value(std::move(*target)));
@@ -112,15 +112,15 @@ Result<PatchedConfig> patch_config(std::string_view config, std::string_view pat
 
 Result<std::string> restyle_json(std::string_view json, JsonStyle style) {
   auto value = parse_json(json, kMaxConfig);
-  if (!value) return tl::unexpected(value.error());
+  if (!value) return std::unexpected(value.error());
   return to_json(*value, style);
 }
 
 Result<std::vector<ConfigChange>> diff_config(std::string_view before, std::string_view after) {
   auto a = parse_json_object(before, kMaxConfig);
-  if (!a) return tl::unexpected(std::move(a.error()).context("the old configuration"));
+  if (!a) return std::unexpected(std::move(a.error()).context("the old configuration"));
   auto b = parse_json_object(after, kMaxConfig);
-  if (!b) return tl::unexpected(std::move(b.error()).context("the new configuration"));
+  if (!b) return std::unexpected(std::move(b.error()).context("the new configuration"));
   std::vector<ConfigChange> changes;
   diff(*a, *b, "", changes);
   return changes;
@@ -148,7 +148,7 @@ Result<std::string> config_patch_from_assignment(std::string_view assignment) {
   std::string_view text = trim(assignment.substr(equals + 1));
   auto value = parse_json(text, kMaxConfig);
   if (!value && !text.empty() && (text.front() == '{' || text.front() == '[')) {
-    return tl::unexpected(std::move(value.error()).context(name));
+    return std::unexpected(std::move(value.error()).context(name));
   }
   // `archive_command=true` is a command, also for a member that runs Patroni.
   const bool as_written = name.starts_with(settings) && model::is_text_setting(lower(path[2])) && value &&

@@ -65,7 +65,6 @@ struct Op {
 // All compares hold: then_ops, else else_ops; both atomically. The new revision is TxnResult::header.revision, which
 // is also the mod revision of every key that was put.
 struct Txn {
-  // Constructors, because g++ 12 destroys a brace-initialised aggregate inside a co_await expression twice.
   Txn() = default;
   Txn(std::vector<Compare> when, std::vector<Op> then, std::vector<Op> otherwise = {})
       : compares(std::move(when)), then_ops(std::move(then)), else_ops(std::move(otherwise)) {}

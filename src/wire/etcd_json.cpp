@@ -236,7 +236,7 @@ enum class Rpc { unary, streaming };
 template <class T, Rpc rpc = Rpc::unary, class Fill>
 Result<T> parse_answer(std::string_view text, Fill fill) {
   const auto document = parse_json(text, kMaxEtcdAnswer);
-  if (!document) return tl::unexpected(document.error());
+  if (!document) return std::unexpected(document.error());
   if (!document->is_object()) return fail(Errc::invalid, "not a JSON object");
   if (const js::value& error = proto_field(*document, "error"); rpc == Rpc::streaming && !error.is_null()) {
     const ErrorAnswer answer = error.is_object() ? error_of(error.get_object()) : ErrorAnswer{};
@@ -299,7 +299,7 @@ Result<Header> parse_header_only(std::string_view text) {
     Header header;
   };
   auto out = parse_answer<Only>(text, [](const js::value&, Only&) {});
-  if (!out) return tl::unexpected(out.error());
+  if (!out) return std::unexpected(out.error());
   return out->header;
 }
 
@@ -328,13 +328,13 @@ Result<std::vector<Member>> parse_members(std::string_view text) {
                               proto_strings(member, "clientURLs"), proto_bool(member, "isLearner")});
     }
   });
-  if (!out) return tl::unexpected(out.error());
+  if (!out) return std::unexpected(out.error());
   return std::move(out->list);
 }
 
 Result<std::string> parse_token(std::string_view text) {
   auto document = parse_json_object(text, kMaxEtcdAnswer);
-  if (!document) return tl::unexpected(document.error());
+  if (!document) return std::unexpected(document.error());
   std::string token = text_of(*document, "token").value_or("");
   if (token.empty()) return fail(Errc::invalid, "the etcd response contains no token");
   return token;
@@ -362,7 +362,7 @@ Result<ErrorAnswer> parse_error(std::string_view text) {
   // The gateway appends its trailers after the object in some versions.
   if (size_t end = text.rfind('}'); end != std::string_view::npos) text = text.substr(0, end + 1);
   auto document = parse_json_object(text, kMaxEtcdAnswer);
-  if (!document) return tl::unexpected(document.error());
+  if (!document) return std::unexpected(document.error());
   if (const js::object* nested = object_of(*document, "error")) return error_of(*nested);
   ErrorAnswer answer = error_of(*document);
   if (answer.message.empty()) return fail(Errc::invalid, "not an etcd error response");

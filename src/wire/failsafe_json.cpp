@@ -6,11 +6,11 @@ namespace pgdba::wire {
 
 Parsed<model::ConsentRequest> parse_consent_request(std::optional<std::string_view> body) {
   const auto common = parse_failsafe_request(body);
-  if (!common) return tl::unexpected(common.error());
+  if (!common) return std::unexpected(common.error());
   const JsonValue own = parse_json_value(body.value_or("")).value_or(JsonValue())["pgdba"];
   const int64_t ttl_ms = own.integer("ttl_ms");
   if (ttl_ms < 0 || ttl_ms > to_ms(24h) || own.integer("term") < 0) {
-    return tl::unexpected(RestAnswer{400, "pgdba: term or ttl_ms is out of range", true});
+    return std::unexpected(RestAnswer{400, "pgdba: term or ttl_ms is out of range", true});
   }
   return model::ConsentRequest{common->name,
                                common->conn_url,

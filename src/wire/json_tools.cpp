@@ -74,7 +74,7 @@ Result<js::value> parse_json(std::string_view text, size_t limit) {
 
 Result<js::object> parse_json_object(std::string_view text, size_t limit) {
   auto value = parse_json(text, limit);
-  if (!value) return tl::unexpected(value.error());
+  if (!value) return std::unexpected(value.error());
   if (js::object* object = value->if_object()) return std::move(*object);
   return fail(Errc::invalid, fmt::format("expected a JSON object, got {}", kind_name(*value)));
 }

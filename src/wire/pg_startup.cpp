@@ -17,7 +17,7 @@ constexpr uint32_t kGssencCode = 80877104;
 constexpr std::string_view kProtocolOption = "_pq_.";
 constexpr char kTlsHandshake = 0x16;
 
-tl::unexpected<Error> bad_options() {
+std::unexpected<Error> bad_options() {
   return fail(Errc::invalid,
               "unsupported options startup parameter: only '-c name=value' and '--name=value' are known");
 }

@@ -21,7 +21,7 @@ std::string_view word(const std::string_view (&words)[N], Enum value) {
 template <class Read>
 auto parse_fields(std::string_view text, Read read) -> Result<decltype(read(std::declval<Fields&>()))> {
   auto object = parse_json_object(text, kMaxValue);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   Fields fields(*object);
   return fields.result(read(fields));
 }

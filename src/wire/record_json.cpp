@@ -97,7 +97,7 @@ void write_timelines(JsonWriter& w, const Timelines& timelines) {
 
 Result<model::DataWord> parse_data_word(std::string_view text) {
   auto object = parse_json_object(text, kMaxValue);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   Fields f(*object);
   check_version(f);
   model::DataWord word;
@@ -127,7 +127,7 @@ std::string format_data_word(const model::DataWord& word) {
 
 Result<model::ClusterRecord> parse_cluster_record(std::string_view text) {
   auto object = parse_json_object(text, kMaxValue);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   Fields f(*object);
   check_version(f);
   if (auto known = f.result(true); !known) return fail(Errc::conflict, known.error().text);

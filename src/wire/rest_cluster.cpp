@@ -201,7 +201,7 @@ std::string format_cluster_answer(const ClusterReport& report) {
 
 Result<ClusterReport> parse_cluster_answer(std::string_view text) {
   auto object = parse_json_object(text, kMaxAnswer);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   const js::array* members = array_of(*object, "members");
   if (!members) return fail(Errc::invalid, "no list of members: not a Patroni REST API response");
   ClusterReport report;

@@ -12,8 +12,8 @@ namespace pgdba::wire {
 
 namespace {
 
-tl::unexpected<RestAnswer> refuse(int code, std::string text, bool html = false) {
-  return tl::unexpected(RestAnswer{code, std::move(text), html});
+std::unexpected<RestAnswer> refuse(int code, std::string text, bool html = false) {
+  return std::unexpected(RestAnswer{code, std::move(text), html});
 }
 
 // The body as an object: 411 without a length, 400 for anything that is no filled object.
@@ -42,8 +42,8 @@ Parsed<std::string> name_of(const js::object& object, std::string_view field) {
 
 Parsed<WallTime> moment_of(const js::value& value, std::string_view action, WallTime now) {
   auto time = value.is_string() ? parse_schedule(view(value.get_string()), now)
-                                : tl::expected<WallTime, ScheduleError>(tl::unexpected(ScheduleError::unreadable));
-  if (!time) return tl::unexpected(schedule_answer(time.error(), action));
+                                : std::expected<WallTime, ScheduleError>(std::unexpected(ScheduleError::unreadable));
+  if (!time) return std::unexpected(schedule_answer(time.error(), action));
   return *time;
 }
 
@@ -162,12 +162,12 @@ bool is_json_content_type(std::string_view header) {
 Parsed<SwitchoverRequest> parse_switchover_request(bool switchover, std::optional<std::string_view> body, bool paused,
                                                    WallTime now) {
   auto object = mandatory_object(body);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   SwitchoverRequest r{.switchover = switchover, .leader = {}, .candidate = {}, .scheduled_at = {}};
   for (auto [field, target] : {std::pair{"leader", &r.leader}, {"candidate", &r.candidate}, {"member", &r.candidate}}) {
     if (!target->empty()) continue;
     auto name = name_of(*object, field);
-    if (!name) return tl::unexpected(name.error());
+    if (!name) return std::unexpected(name.error());
     *target = std::move(*name);
   }
   if (!switchover && r.candidate.empty())
@@ -177,7 +177,7 @@ Parsed<SwitchoverRequest> parse_switchover_request(bool switchover, std::optiona
     if (!switchover) return refuse(400, "Failover can't be scheduled");
     if (paused) return refuse(400, "Can't schedule switchover in the paused state");
     auto time = moment_of(*at, "switchover", now);
-    if (!time) return tl::unexpected(time.error());
+    if (!time) return std::unexpected(time.error());
     r.scheduled_at = *time;
   }
   if (paused && r.candidate.empty()) {
@@ -191,31 +191,31 @@ Parsed<SwitchoverRequest> parse_switchover_request(bool switchover, std::optiona
 
 Parsed<RestartRequest> parse_restart_request(std::optional<std::string_view> body, bool paused, WallTime now) {
   auto object = optional_object(body);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   if (paused && find(*object, "schedule")) return refuse(500, "Can't schedule restart in the paused state");
   RestartRequest r;
   for (const js::key_value_pair& item : *object) {
     if (auto answer = read_filter({item.key().data(), item.key().size()}, item.value(), now, r))
-      return tl::unexpected(*answer);
+      return std::unexpected(*answer);
   }
   return r;
 }
 
 Parsed<ReinitializeRequest> parse_reinitialize_request(std::optional<std::string_view> body) {
   auto object = optional_object(body);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   return ReinitializeRequest{bool_of(*object, "force"), bool_of(*object, "from_leader")};
 }
 
 Parsed<std::string> parse_config_request(std::optional<std::string_view> body) {
   auto object = mandatory_object(body);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   return to_json(js::value(std::move(*object)));
 }
 
 Parsed<FailsafeRequest> parse_failsafe_request(std::optional<std::string_view> body) {
   auto object = mandatory_object(body);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   FailsafeRequest r;
   r.name = text_of(*object, "name").value_or("");
   r.conn_url = text_of(*object, "conn_url").value_or("");
@@ -262,11 +262,11 @@ std::string format_reinitialize_request(const ReinitializeRequest& r) {
   return w.take();
 }
 
-tl::expected<WallTime, ScheduleError> parse_schedule(std::string_view text, WallTime now) {
+std::expected<WallTime, ScheduleError> parse_schedule(std::string_view text, WallTime now) {
   auto moment = parse_moment(text);
-  if (!moment) return tl::unexpected(ScheduleError::unreadable);
-  if (!moment->zone) return tl::unexpected(ScheduleError::no_zone);
-  if (moment->time < now) return tl::unexpected(ScheduleError::in_the_past);
+  if (!moment) return std::unexpected(ScheduleError::unreadable);
+  if (!moment->zone) return std::unexpected(ScheduleError::no_zone);
+  if (moment->time < now) return std::unexpected(ScheduleError::in_the_past);
   return moment->time;
 }
 

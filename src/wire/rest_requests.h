@@ -4,11 +4,11 @@
 // (kMaxRequest) and knows whether there was a Content-Length.
 #pragma once
 
+#include <expected>
 #include <map>
 #include <optional>
 #include <string>
 #include <string_view>
-#include <tl/expected.hpp>
 
 #include "base/error.h"
 #include "base/lsn.h"
@@ -29,7 +29,7 @@ struct RestAnswer {
   bool operator==(const RestAnswer&) const = default;
 };
 template <class T>
-using Parsed = tl::expected<T, RestAnswer>;
+using Parsed = std::expected<T, RestAnswer>;
 
 // How an answer leaves: {"message": "…"} when the client sent JSON, Patroni's plain text otherwise.
 struct RestBody {
@@ -92,7 +92,7 @@ std::string format_reinitialize_request(const ReinitializeRequest& request);
 // A moment in the forms that people use: RFC 3339, "YYYY-MM-DD HH:MM[:SS[.f]]" with a zone ("Z", "UTC", "GMT",
 // ±HH[:MM]).
 enum class ScheduleError { no_zone, in_the_past, unreadable };
-tl::expected<WallTime, ScheduleError> parse_schedule(std::string_view text, WallTime now);
+std::expected<WallTime, ScheduleError> parse_schedule(std::string_view text, WallTime now);
 // The answer with Patroni's code and text; `action`: "restart", "switchover".
 RestAnswer schedule_answer(ScheduleError error, std::string_view action);
 

@@ -255,7 +255,7 @@ std::string format_status_answer(const NodeStatus& s) {
 
 Result<NodeStatus> parse_status_answer(std::string_view text) {
   auto parsed = parse_json_object(text, kMaxAnswer);
-  if (!parsed) return tl::unexpected(parsed.error());
+  if (!parsed) return std::unexpected(parsed.error());
   const js::object& object = *parsed;
   auto role = text_of(object, "role");
   if (!role) return fail(Errc::invalid, "no role: not a Patroni REST API response");

@@ -34,7 +34,7 @@ bool in_sync(const ClusterView& view, std::string_view name) {
 
 Parsed<std::vector<std::string>> precheck_switchover(const SwitchoverRequest& r, const ClusterView& view) {
   if (r.scheduled_at) return std::vector<std::string>();
-  auto refuse = [](std::string text) { return tl::unexpected(RestAnswer{412, std::move(text)}); };
+  auto refuse = [](std::string text) { return std::unexpected(RestAnswer{412, std::move(text)}); };
   std::string leader = leader_of(view);
   bool must_be_sync = view.config && view.config->value.synchronous_mode == model::SyncMode::priority &&
                       !view.config->value.standby_cluster;

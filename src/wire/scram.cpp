@@ -13,11 +13,11 @@
 namespace pgdba::wire {
 namespace {
 
-tl::unexpected<Error> bad_verifier() {
+std::unexpected<Error> bad_verifier() {
   return fail(Errc::invalid, "invalid SCRAM-SHA-256 verifier");
 }
 
-tl::unexpected<Error> openssl_failed() {
+std::unexpected<Error> openssl_failed() {
   return fail(Errc::bug, "OpenSSL cannot compute SHA-256");
 }
 

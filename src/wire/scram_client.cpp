@@ -8,11 +8,11 @@
 namespace pgdba::wire {
 namespace {
 
-tl::unexpected<Error> bad_answer(std::string_view what) {
+std::unexpected<Error> bad_answer(std::string_view what) {
   return fail(Errc::invalid, fmt::format("malformed SCRAM message from the server: {}", what));
 }
 
-tl::unexpected<Error> not_due() {
+std::unexpected<Error> not_due() {
   return fail(Errc::bug, "unexpected step in the SCRAM exchange");
 }
 

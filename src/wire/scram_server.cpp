@@ -8,11 +8,11 @@
 namespace pgdba::wire {
 namespace {
 
-tl::unexpected<Error> malformed(std::string_view what) {
+std::unexpected<Error> malformed(std::string_view what) {
   return fail(Errc::invalid, fmt::format("malformed SCRAM message: {}", what));
 }
 
-tl::unexpected<Error> not_now() {
+std::unexpected<Error> not_now() {
   return fail(Errc::bug, "unexpected step in the SCRAM exchange");
 }
 
@@ -59,7 +59,7 @@ Result<std::string> ScramServer::on_first(std::string_view mechanism, std::strin
   }
   if (message.size() > kMaxScramMessage || message.find('\0') != std::string_view::npos) return malformed("bad length");
   auto header = read_header(message);
-  if (!header) return tl::unexpected(std::move(header.error()));
+  if (!header) return std::unexpected(std::move(header.error()));
   if (header->flag == 'p' && !plus) return malformed("channel binding without SCRAM-SHA-256-PLUS");
   if (header->flag != 'p' && plus) return malformed("SCRAM-SHA-256-PLUS without channel binding");
   if (header->flag == 'y' && offers) {

@@ -130,7 +130,7 @@ std::string format_site_report(const model::SiteReport& report) {
 
 Result<model::SiteReport> parse_site_report(std::string_view text) {
   const auto value = parse_json_value(text);
-  if (!value) return tl::unexpected(value.error());
+  if (!value) return std::unexpected(value.error());
   const auto* wal = (*value)["wal"].as_list();
   if (wal == nullptr) return fail(Errc::invalid, "the response is not a site report");
   model::SiteReport out;

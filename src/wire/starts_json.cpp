@@ -29,14 +29,14 @@ Result<model::PrimaryStart> parse_start(const js::value& value) {
 
 Result<model::PrimaryStarts> parse_starts(std::string_view text) {
   auto object = parse_json_object(text, kMaxValue);
-  if (!object) return tl::unexpected(object.error());
+  if (!object) return std::unexpected(object.error());
   const js::array* list = array_of(*object, "starts");
   if (list == nullptr) return fail(Errc::invalid, "starts: is not a list");
   model::PrimaryStarts starts;
   starts.system_id = std::strtoull(text_of(*object, "system_id").value_or("").c_str(), nullptr, 10);
   for (const js::value& value : *list) {
     auto start = parse_start(value);
-    if (!start) return tl::unexpected(start.error());
+    if (!start) return std::unexpected(start.error());
     starts.list.push_back(std::move(*start));
   }
   return starts;

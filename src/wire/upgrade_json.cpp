@@ -86,7 +86,7 @@ Result<Upgrade> upgrade_of(const JsonValue& json) {
 }
 
 Result<model::UpgradeKey> parse_upgrade_key(std::string_view text) {
-  return parse_json_value(text).map([&](const JsonValue& json) {
+  return parse_json_value(text).transform([&](const JsonValue& json) {
     return model::UpgradeKey{hold_ms_of(json), json.text("phase") == name_of(Upgrade::Phase::announced),
                              std::string(text)};
   });
@@ -106,10 +106,10 @@ std::string format_upgrade_mark(const model::UpgradeMark& mark) {
 
 Result<model::UpgradeMark> parse_upgrade_mark(std::string_view text) {
   const auto json = parse_json_value(text);
-  if (!json) return tl::unexpected(json.error());
+  if (!json) return std::unexpected(json.error());
   model::UpgradeMark::Stage stage{};
   if (!read_enum(kUpgradeStages, json->text("stage"), stage)) return fail(Errc::invalid, "unrecognized upgrade stage");
-  return upgrade_of((*json)["record"]).map([&](const Upgrade& record) { return model::UpgradeMark{stage, record}; });
+  return upgrade_of((*json)["record"]).transform([&](const Upgrade& record) { return model::UpgradeMark{stage, record}; });
 }
 
 }  // namespace pgdba::wire

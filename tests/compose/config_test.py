@@ -147,7 +147,7 @@ def test_installed_project_builds_its_image_from_the_installed_program(tmp_path)
     config = subprocess.check_output(["docker", "compose", "config", "--format", "json"], cwd=project / "deployments" / "docker", timeout=60,
                                      env={**environment, "POSTGRES_PASSWORD": "one", "REPLICATION_PASSWORD": "two"})
     build = json.loads(config)["services"]["check-env"]["build"]
-    assert build["context"] == str(project) and build["args"]["PGDBA_BINARY"] == "prebuilt" and "libboost" in build["args"]["LIBRARIES"], build
+    assert build["context"] == str(project) and build["args"]["PGDBA_BINARY"] == "prebuilt" and build["args"]["BASE_IMAGE"].startswith("debian:"), build
 
 
 @pytest.mark.parametrize("command", [["-m", "pytest", "tests/compose/config_test.py"], ["bench/compose.py"]], ids=["tests", "bench"])

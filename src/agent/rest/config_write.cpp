@@ -16,10 +16,10 @@ Task<Result<bool>> write_config(Node& node, model::Revision revision, std::strin
   const auto first = co_await node.write(txn, std::min(deadline, node.now() + 1s));
   if (first) co_return first->succeeded;
   const bool unknown = first.error().code == Errc::timeout;
-  if (!unknown && first.error().code != Errc::unavailable) co_return tl::unexpected(first.error());
+  if (!unknown && first.error().code != Errc::unavailable) co_return std::unexpected(first.error());
 
   const auto second = co_await node.write(std::move(txn), deadline);
-  if (!second) co_return tl::unexpected(unknown ? first.error() : second.error());
+  if (!second) co_return std::unexpected(unknown ? first.error() : second.error());
   if (second->succeeded || !unknown) co_return second->succeeded;
 
   // The comparison may have failed because of the first attempt.
@@ -29,7 +29,7 @@ Task<Result<bool>> write_config(Node& node, model::Revision revision, std::strin
   };
   while (unchanged() && node.now() < deadline) co_await node.changed(deadline);
   if (!unchanged() && node.cluster()->config_json == json) co_return true;
-  co_return tl::unexpected(first.error());
+  co_return std::unexpected(first.error());
 }
 
 }  // namespace pgdba::agent::rest

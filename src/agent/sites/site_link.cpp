@@ -33,9 +33,9 @@ Result<SiteFiles> sync_site_files(const pg::Layout& layout, const std::string& d
   SiteFiles out;
   if (other_authority.empty() && !os::exists(pg::site_trust_file(layout))) return out;
   const auto authority = os::read_data_file(directory + "/ca.crt");
-  if (!authority) return tl::unexpected(authority.error());
+  if (!authority) return std::unexpected(authority.error());
   const auto node = os::read_data_file(directory + "/node.json").and_then(wire::parse_json_value);
-  if (!node) return tl::unexpected(node.error());
+  if (!node) return std::unexpected(node.error());
   out.own = {node->text("cluster"), {}, *authority};
   if (const auto* servers = (*node)["servers"].as_list()) {
     for (const wire::JsonValue& server : *servers) {
@@ -47,7 +47,7 @@ Result<SiteFiles> sync_site_files(const pg::Layout& layout, const std::string& d
   const auto changed = os::write_if_different(layout.in_state(kOtherAuthorityFile), other).and_then([&](bool) {
     return os::write_if_different(pg::site_trust_file(layout), *authority + other);
   });
-  if (!changed) return tl::unexpected(changed.error());
+  if (!changed) return std::unexpected(changed.error());
   out.trust_changed = *changed;
   return out;
 }
@@ -237,10 +237,10 @@ Task<Result<void>> SiteLink::store(wire::JsonValue patch, model::Revision revisi
   const Result<void> conflict = fail(Errc::conflict, "the configuration was changed concurrently");
   if (cluster == nullptr || !cluster->config || cluster->config->mod != revision) co_return conflict;
   const auto patched = wire::patch_config(cluster->config_json, wire::format_json_value(patch, JsonStyle::compact));
-  if (!patched) co_return tl::unexpected(patched.error());
+  if (!patched) co_return std::unexpected(patched.error());
   if (!patched->changed) co_return Result<void>();
   const auto written = co_await rest::write_config(node_, revision, patched->json, loop_.after(kSiteQueryTimeout));
-  if (!written) co_return tl::unexpected(written.error());
+  if (!written) co_return std::unexpected(written.error());
   co_return *written ? Result<void>() : conflict;
 }
 

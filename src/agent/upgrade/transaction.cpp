@@ -58,7 +58,7 @@ Result<dcs::Txn> upgrade_transaction(ha::UpgradeWrite write, const model::Cluste
   if (!write.system.empty()) {
     const auto config =
         wire::patch_config(cluster.config_json, record.on_new_version() ? record.patch : record.undo_patch);
-    if (!config) return tl::unexpected(config.error());
+    if (!config) return std::unexpected(config.error());
     if (record.on_new_version()) timelines = {{1, {write.term->term, record.source, record.id}}};
     if (timelines.empty()) return fail(Errc::not_found, "this member has no record of its timelines");
     while (timelines.size() > kTimelinesRestored) timelines.erase(timelines.begin());

@@ -40,8 +40,8 @@ Task<Result<JsonValue>> UpgradeApi::perform(JsonValue order) {
   if (kJobs.contains(kind)) co_return start_job(std::move(order));
   if (kind != "state") {
     auto write = kind == "start" ? announcement(order) : amendment(order);
-    if (!write) co_return tl::unexpected(write.error());
-    if (auto written = co_await driver_.write(std::move(*write)); !written) co_return tl::unexpected(written.error());
+    if (!write) co_return std::unexpected(write.error());
+    if (auto written = co_await driver_.write(std::move(*write)); !written) co_return std::unexpected(written.error());
   }
   co_return JsonValue().set("result", state(order));
 }
@@ -86,7 +86,7 @@ Result<JsonValue> UpgradeApi::start_job(JsonValue order) {
   } else if (kind == "restore_passwords") {
     if (!is_in(model::Upgrade::Phase::reverted)) return fail(Errc::denied, "the rollback is not committed");
   } else if (kind != "analyze") {
-    if (auto good = check_cluster(); !good) return tl::unexpected(good.error());
+    if (auto good = check_cluster(); !good) return std::unexpected(good.error());
     std::vector<std::string> slots;
     for (const auto& [name, member] : cluster.members) {
       slots.push_back(model::slot_name(name));
@@ -96,7 +96,7 @@ Result<JsonValue> UpgradeApi::start_job(JsonValue order) {
   }
   if (job_) (void)job_->process->signal(SIGKILL);
   auto started = driver_.jobs().start_process(std::move(order));
-  if (!started) return tl::unexpected(started.error());
+  if (!started) return std::unexpected(started.error());
   job_ = std::move(*started);
   job_id_ = unguessable_job_id();
   return JsonValue().set("id", job_id_);
@@ -105,13 +105,13 @@ Result<JsonValue> UpgradeApi::start_job(JsonValue order) {
 Result<ha::UpgradeWrite> UpgradeApi::announcement(const JsonValue& order) const {
   const model::ClusterView& cluster = *node_.cluster();
   auto record = check_cluster().and_then([&] { return wire::upgrade_of(order["record"]); });
-  if (!record) return tl::unexpected(record.error());
+  if (!record) return std::unexpected(record.error());
   if (!node_.believes_leader() || record->source != node_.settings().name || !cluster.initialize ||
       !std::ranges::equal(cluster.members, record->members,
                           [](const auto& a, const auto& b) { return a.first == b.first; }))
     return fail(Errc::denied, "the leader or the members changed during the checks; repeat the command");
   for (const std::string& patch : {record->patch, record->undo_patch}) {
-    if (const auto valid = wire::patch_config(cluster.config_json, patch); !valid) return tl::unexpected(valid.error());
+    if (const auto valid = wire::patch_config(cluster.config_json, patch); !valid) return std::unexpected(valid.error());
   }
   record->from = local_.install().major();
   if (record->to <= record->from) return fail(Errc::denied, "the new version must be higher than the current one");

@@ -51,7 +51,7 @@ Result<void> UpgradeDriver::load() {
   auto mark = os::read_data_file(upgrade_mark_path(layout)).and_then(wire::parse_upgrade_mark);
   if (mark) view_.mark = std::move(*mark);
   if (mark || mark.error().code == Errc::not_found) return {};
-  return tl::unexpected(std::move(mark.error()).context(upgrade_mark_path(layout)));
+  return std::unexpected(std::move(mark.error()).context(upgrade_mark_path(layout)));
 }
 
 void UpgradeDriver::begin() {
@@ -176,16 +176,16 @@ Task<Result<void>> UpgradeDriver::write(ha::UpgradeWrite wanted) {
   model::ClusterRecord own;
   if (!wanted.system.empty()) own = read_cluster_record(local_.settings().layout).value_or(std::nullopt).value_or(own);
   auto txn = upgrade_transaction(std::move(wanted), *view_.cluster, own.timelines);
-  if (!txn) co_return tl::unexpected(txn.error());
+  if (!txn) co_return std::unexpected(txn.error());
   for (dcs::Op& op : txn->then_ops) {
     if (op.key != wire::keys::leader || op.kind != dcs::Op::Kind::put) continue;
     const auto ttl = std::max<std::chrono::seconds>(std::chrono::ceil<std::chrono::seconds>(view_.ttl), 10s);
     const auto lease = co_await store_.lease_grant(ttl, loop_.after(3s));
-    if (!lease) co_return tl::unexpected(lease.error());
+    if (!lease) co_return std::unexpected(lease.error());
     op.lease = lease->id;
   }
   const auto result = co_await node_.write(std::move(*txn), loop_.after(3s));
-  if (!result) co_return tl::unexpected(result.error());
+  if (!result) co_return std::unexpected(result.error());
   if (!result->succeeded) co_return fail(Errc::conflict, "the cluster changed concurrently; repeat the command");
   co_return Result<void>();
 }

@@ -67,7 +67,7 @@ Result<std::shared_ptr<BackupJob>> UpgradeJobs::start_process(wire::JsonValue or
   wire::JsonValue local_parameters, tls;
   const auto wanted =
       order.text("job") == "rehearse" ? inputs_after_rollback(order.text("undo_patch")) : local_.server().inputs();
-  if (!wanted) return tl::unexpected(wanted.error());
+  if (!wanted) return std::unexpected(wanted.error());
   const pg::FileInputs inputs = pg::inputs_for_role(*wanted, "primary");
   if (order.text("job") == "rehearse")
     order.set("access_rules",
@@ -89,7 +89,7 @@ Result<std::shared_ptr<BackupJob>> UpgradeJobs::start_process(wire::JsonValue or
 
 Result<pg::FileInputs> UpgradeJobs::inputs_after_rollback(const std::string& undo_patch) const {
   return wire::patch_config(node_.cluster()->config_json, undo_patch).and_then([&](const wire::PatchedConfig& patched) {
-    return wire::parse_dynamic_config(patched.json).map([&](const wire::ConfigReading& reading) {
+    return wire::parse_dynamic_config(patched.json).transform([&](const wire::ConfigReading& reading) {
       std::vector<std::string> ignored;
       return file_inputs(with_dynamic_settings(node_.settings(), patched.json).settings, reading.config,
                          local_.install().version, ignored);
@@ -104,14 +104,14 @@ Task<Result<void>> UpgradeJobs::verify_primary() {
   if (leader == cluster.members.end() || !cluster.initialize) co_return fail(Errc::unavailable, "there is no leader");
   const std::string name = leader->first, system = cluster.initialize->value;
   const auto address = pg::parse_conn_url(leader->second.value.conn_url);
-  if (!address) co_return tl::unexpected(address.error());
+  if (!address) co_return std::unexpected(address.error());
   net::PgTarget target = pg::target_for(*address, local_.settings().replication, "postgres", "pgdba_upgrade");
   target.replication = true;
   net::PgConnection connection(loop_);
   if (auto connected = co_await connection.connect(std::move(target), loop_.after(10s)); !connected)
-    co_return tl::unexpected(std::move(connected.error()).context("could not log in to " + name + " for replication"));
+    co_return std::unexpected(std::move(connected.error()).context("could not log in to " + name + " for replication"));
   const auto rows = co_await connection.query("IDENTIFY_SYSTEM", {}, loop_.after(10s));
-  if (!rows) co_return tl::unexpected(rows.error());
+  if (!rows) co_return std::unexpected(rows.error());
   if (rows->text(0, "systemid") != system) co_return fail(Errc::conflict, name + " has the data of another cluster");
   co_return Result<void>();
 }
@@ -120,7 +120,7 @@ Task<Result<void>> UpgradeJobs::run_process(const char* name, const model::Upgra
   wire::JsonValue order = wire::json_of(record);
   const std::string bin_dir = order["members"][node_.settings().name].text("bin_dir");
   const auto job = start_process(order.set("job", name).set("bin_dir", bin_dir));
-  if (!job) co_return tl::unexpected(job.error());
+  if (!job) co_return std::unexpected(job.error());
   const wire::JsonValue report = co_await (*job)->report(loop_.after(timeout));
   for (const wire::JsonValue& line : *report["said"].as_list()) log::info("upgrade", "{}", *line.as_text());
   if (report["result"].is_null()) co_return fail(Errc::unavailable, report.text("error", "timed out"));
@@ -161,7 +161,7 @@ Task<Result<void>> UpgradeJobs::discard(const model::Upgrade& record) {
     const std::string bin_dir =
         wanted.bin_dir.empty() ? pg::selected_programs(layout, wanted.major).value_or(wanted).bin_dir : wanted.bin_dir;
     const auto install = pg::find_install(bin_dir, wanted.major);
-    if (!install) return tl::unexpected(install.error());
+    if (!install) return std::unexpected(install.error());
     auto done = pg::select_programs(layout, {wanted.major, install->bin_dir});
     if (done) done = os::remove_durably(layout.ha_conf());
     return done ? pg::clear_freeze_record(layout) : done;

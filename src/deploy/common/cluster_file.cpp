@@ -94,10 +94,10 @@ wire::JsonValue written(const ClusterFile::Monitoring& monitoring) {
 Result<ClusterFile> read_cluster_file(const std::string& root) {
   std::string path = cluster_file_path(root);
   auto text = os::read_file(path);
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   auto json = wire::parse_json_value(*text);
-  if (!json) return tl::unexpected(std::move(json.error()).context(path));
-  if (auto known = check_format(path, json->integer("schema_version")); !known) return tl::unexpected(known.error());
+  if (!json) return std::unexpected(std::move(json.error()).context(path));
+  if (auto known = check_format(path, json->integer("schema_version")); !known) return std::unexpected(known.error());
   ClusterFile out;
   out.root = root;
   out.name = json->text("name");

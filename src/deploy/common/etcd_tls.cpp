@@ -31,11 +31,11 @@ Duration etcd_certificate_validity(const ClusterFile& cluster) {
 
 Result<void> create_etcd_certificate(const ClusterFile& cluster) {
   const auto authority = net::make_authority(cluster.name);
-  if (!authority) return tl::unexpected(authority.error());
+  if (!authority) return std::unexpected(authority.error());
   const auto keys = net::make_key_pair();
-  if (!keys) return tl::unexpected(keys.error());
+  if (!keys) return std::unexpected(keys.error());
   const auto certificate = net::sign_server(*authority, keys->public_key, "etcd", "127.0.0.1", net::kAuthorityDays);
-  if (!certificate) return tl::unexpected(certificate.error());
+  if (!certificate) return std::unexpected(certificate.error());
   const auto files = etcd_tls_files(cluster);
   // The certificate is removed first and written last, so an incomplete set of files never loads.
   auto done = os::make_private_folder(os::folder_of(files.key));

@@ -184,7 +184,7 @@ Outcome<os::FileLock> lock_cluster(const Progress& progress, const std::string& 
   auto lock = os::FileLock::take(root + "/lock", timeout, [&](pid_t pid) {
     progress.say(fmt::format("waiting for another pgdba command (process {})", pid));
   });
-  if (!lock) return tl::unexpected(as_failure(lock.error()));
+  if (!lock) return std::unexpected(as_failure(lock.error()));
   return std::move(*lock);
 }
 

@@ -17,18 +17,18 @@ Task<Result<void>> compare_and_set(net::Loop& loop, net::PgTarget target, Secret
   auto rows = co_await db.query(fmt::format("SELECT rolpassword FROM pg_catalog.pg_authid WHERE rolname = {}",
                                             net::quote_literal(kPoolerUser)),
                                 {}, deadline);
-  if (!rows) co_return tl::unexpected(rows.error());
+  if (!rows) co_return std::unexpected(rows.error());
   if (rows->empty()) co_return fail(Errc::unavailable, fmt::format("role {} does not exist yet", kPoolerUser));
   if (auto stored = rows->text(0, "rolpassword")) {  // a password that an operator has changed is never reset
     if (wire::password_matches(*stored, kPoolerUser, password)) co_return Result<void>{};
     co_return fail(Errc::denied, fmt::format("the password of role {0} was changed in PostgreSQL: pgdba cluster set-password {0}", kPoolerUser));
   }
   auto verifier = net::scram_verifier(password, kPoolerUser);
-  if (!verifier) co_return tl::unexpected(verifier.error());
+  if (!verifier) co_return std::unexpected(verifier.error());
   auto set = co_await db.query(fmt::format("ALTER ROLE {} LOGIN PASSWORD {}", net::quote_identifier(kPoolerUser),
                                            net::quote_literal(*verifier)),
                                {}, deadline);
-  if (!set) co_return tl::unexpected(set.error());
+  if (!set) co_return std::unexpected(set.error());
   co_return Result<void>{};
 }
 

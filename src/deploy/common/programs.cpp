@@ -48,7 +48,7 @@ Result<PostgresPrograms> look_at(const std::string& folder) {
   auto missing = missing_programs(folder);
   if (!missing.empty()) return fail(Errc::not_found, fmt::format("{} has no {}", folder, join(missing, ", ")));
   auto output = run_for_output({folder + "/postgres", "--version"}, kQuickProgram);  // "postgres (PostgreSQL) 15.13 (Debian …)"
-  if (!output) return tl::unexpected(output.error());
+  if (!output) return std::unexpected(output.error());
   auto words = split(trim(*output), ' ');
   if (words.size() < 3)
     return fail(Errc::invalid, fmt::format("{}/postgres --version returned unexpected output \"{}\"", folder, trim(*output)));
@@ -81,7 +81,7 @@ Result<std::string> run_for_output(const std::vector<std::string>& argv, Duratio
 Result<PostgresPrograms> find_postgres(const std::string& bin_dir) {
   if (!bin_dir.empty()) {
     auto found = look_at(os::absolute(bin_dir));
-    if (!found) return tl::unexpected(std::move(found.error()).context("--pg-bin-dir"));
+    if (!found) return std::unexpected(std::move(found.error()).context("--pg-bin-dir"));
     if (found->major < kOldestMajor) {
       return fail(Errc::invalid, fmt::format("{} is PostgreSQL {}; pgdba supports {} to {}", found->bin_dir, found->version,
                                              kOldestMajor, kNewestMajor));

@@ -9,15 +9,15 @@ Result<wire::PasswordRotation> read_rotation(const std::string& directory) {
   const std::string path = directory + wire::kRotationFile;
   const auto text = os::read_file(path);
   if (!text && text.error().code == Errc::not_found) return wire::PasswordRotation();
-  if (!text) return tl::unexpected(text.error());
-  return wire::parse_rotation(*text).map_error([&](Error error) { return std::move(error).context(path); });
+  if (!text) return std::unexpected(text.error());
+  return wire::parse_rotation(*text).transform_error([&](Error error) { return std::move(error).context(path); });
 }
 
 Result<wire::Passwords> read_passwords(const std::string& directory) {
   wire::Passwords out;
   for (const auto& secret : wire::kManagedSecrets) {
     const auto text = os::read_file(fmt::format("{}/{}", directory, secret.name));
-    if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
+    if (!text && text.error().code != Errc::not_found) return std::unexpected(text.error());
     if (text) out.emplace(secret.name, Secret(std::string(trim(*text))));
   }
   return out;
@@ -25,7 +25,7 @@ Result<wire::Passwords> read_passwords(const std::string& directory) {
 
 Result<void> expect_rotation_step(const std::string& directory, const std::string& step) {
   const auto stored = read_rotation(directory);
-  if (!stored) return tl::unexpected(stored.error());
+  if (!stored) return std::unexpected(stored.error());
   if (stored->step() != step) return fail(Errc::conflict, "another command is rotating the passwords");
   return {};
 }
@@ -33,7 +33,7 @@ Result<void> expect_rotation_step(const std::string& directory, const std::strin
 Result<void> store_rotation(const std::string& directory, const wire::PasswordRotation& rotation,
                             wire::Passwords passwords, const std::function<Result<void>()>& regenerate) {
   const auto stored = read_passwords(directory);
-  if (!stored) return tl::unexpected(stored.error());
+  if (!stored) return std::unexpected(stored.error());
   // The files may have been edited while the rotation was in progress, but PostgreSQL has the rotation's passwords.
   if (const auto previous = read_rotation(directory); previous && previous->id == rotation.id) {
     for (const auto& [name, change] : previous->changes) passwords.try_emplace(name, change.after);

@@ -18,7 +18,7 @@ std::string secret_path(const ClusterFile& cluster, const char* name) {
 
 Result<Secret> read_secret(const std::string& path) {
   auto text = os::read_file(path, 4096);
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   auto value = trim(*text);
   if (value.empty()) return fail(Errc::invalid, path + " is empty");
   return Secret(std::string(value));
@@ -29,7 +29,7 @@ Result<Secret> ensure_secret(const std::string& path) {
   if (old || old.error().code != Errc::not_found) return old;
   auto made = generate_secret();
   if (!made) return made;
-  if (auto done = os::write_atomic(path, made->reveal() + "\n"); !done) return tl::unexpected(done.error());
+  if (auto done = os::write_atomic(path, made->reveal() + "\n"); !done) return std::unexpected(done.error());
   return made;
 }
 
@@ -42,7 +42,7 @@ Result<Secret> generate_secret() {
     unsigned char bytes[64];
     ssize_t n = ::getrandom(bytes, sizeof bytes, 0);
     if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) return tl::unexpected(os::errno_error("getrandom"));
+    if (n <= 0) return std::unexpected(os::errno_error("getrandom"));
     for (ssize_t i = 0; i < n && out.size() < 32; ++i) {
       // 248 is the largest multiple of 62 in a byte; what is above would favour the first letters.
       if (bytes[i] < 248) out += alphabet[bytes[i] % alphabet.size()];
@@ -52,7 +52,7 @@ Result<Secret> generate_secret() {
 }
 
 Result<Secrets> ensure_secrets(const ClusterFile& cluster) {
-  if (auto done = os::make_private_folder(cluster.secrets()); !done) return tl::unexpected(done.error());
+  if (auto done = os::make_private_folder(cluster.secrets()); !done) return std::unexpected(done.error());
   Secrets out;
   for (auto [name, secret] : {std::pair{"superuser", &out.superuser},
                               {"replication", &out.replication},
@@ -60,7 +60,7 @@ Result<Secrets> ensure_secrets(const ClusterFile& cluster) {
                               {"rest", &out.rest},
                               {"pooler", &out.pooler}}) {
     auto value = ensure_secret(secret_path(cluster, name));
-    if (!value) return tl::unexpected(value.error());
+    if (!value) return std::unexpected(value.error());
     *secret = std::move(*value);
   }
   return out;

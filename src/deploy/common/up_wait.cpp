@@ -83,7 +83,7 @@ Outcome<void> Waiting::leader() {
     }
     return !denied.empty();
   });
-  if (!denied.empty()) return tl::unexpected(wrong_password(denied));
+  if (!denied.empty()) return std::unexpected(wrong_password(denied));
   return done && !full_.sight.leader_answers ? check_pause() : done;
 }
 
@@ -113,7 +113,7 @@ Outcome<void> Waiting::write() {
     denied = !written && written.error().code == Errc::denied && cluster().compose;
     return written.has_value() || denied;
   });
-  if (denied) return tl::unexpected(wrong_password(why));
+  if (denied) return std::unexpected(wrong_password(why));
   if (!done) done.error().text += ": " + why;
   return done;
 }
@@ -202,7 +202,7 @@ Failure Waiting::wrong_password(const std::string& why) const {
 Outcome<void> Waiting::until(const std::string& what, const std::function<bool()>& holds) {
   const Wait wait(deadline_, kPoll, 250ms);
   while (!holds()) {
-    if (auto broken = hopeless_(); broken) return tl::unexpected(*broken);
+    if (auto broken = hopeless_(); broken) return std::unexpected(*broken);
     if (!wait.more()) {
       std::string seen = full_.sight.problems.empty() ? "" : " Last status: " + join(full_.sight.problems, "; ") + ".";
       return give_up(Exit::timed_out,

@@ -10,7 +10,7 @@ namespace pgdba::deploy {
 Result<std::string> find_backup_volume(const std::string& project) {
   return ask_docker({.arguments = {"volume", "ls", "--quiet", "--filter", "label=com.docker.compose.project=" + project,
                                    "--filter", "label=com.docker.compose.volume=backup"}})
-      .map([](const std::string& name) { return std::string(trim(name)); });
+      .transform([](const std::string& name) { return std::string(trim(name)); });
 }
 
 bool is_empty_volume(const ClusterFile& cluster, const std::string& volume) {

@@ -85,7 +85,7 @@ std::vector<std::string> ComposeProject::services() const {
 
 Result<ComposeProject> parse_compose_config(std::string_view text, const std::string& folder) {
   auto json = wire::parse_json_value(text);
-  if (!json) return tl::unexpected(std::move(json.error()).context("docker compose config"));
+  if (!json) return std::unexpected(std::move(json.error()).context("docker compose config"));
   ComposeProject out;
   out.folder = folder;
   out.name = json->text("name");
@@ -98,7 +98,7 @@ Result<ComposeProject> parse_compose_config(std::string_view text, const std::st
     auto postgres = published(name, service, kPostgres), rest = published(name, service, kRest),
          pooler = published(name, service, kPoolerListener);
     for (const auto* port : {&postgres, &rest, &pooler}) {
-      if (!*port) return tl::unexpected(port->error());
+      if (!*port) return std::unexpected(port->error());
     }
     const JsonValue& environment = service["environment"];
     if (*postgres != 0 && *rest != 0) {
@@ -126,12 +126,12 @@ Result<ComposeProject> parse_compose_config(std::string_view text, const std::st
 Result<ComposeProject> read_compose_project(const std::string& folder) {
   DockerCall call = compose_call(folder, "", {"config", "--format", "json"});
   auto answer = run_docker(call);
-  if (!answer) return tl::unexpected(answer.error());
+  if (!answer) return std::unexpected(answer.error());
   if (answer->code != 0) {
     // "error while interpolating …: required variable POSTGRES_PASSWORD is missing a value: …"
     constexpr std::string_view before = "required variable ";
     auto at = answer->complaint.find(before);
-    if (at == std::string::npos) return tl::unexpected(docker_error(call, *answer));
+    if (at == std::string::npos) return std::unexpected(docker_error(call, *answer));
     auto words = split(std::string_view(answer->complaint).substr(at + before.size()), ' ');
     return fail(Errc::invalid, words.front() + " is not set. Set it in .env");
   }
@@ -188,13 +188,13 @@ std::string env_text(std::string_view example, const Secret& superuser, const Se
 
 Result<void> make_env_file(const std::string& folder) {
   auto example = os::read_file(folder + "/.env.example");
-  if (!example && example.error().code != Errc::not_found) return tl::unexpected(example.error());
+  if (!example && example.error().code != Errc::not_found) return std::unexpected(example.error());
   Secret secrets[2];
   for (Secret& secret : secrets) {
     // Letters and digits at random; one in 300 has no digit.
     do {
       auto made = generate_secret();
-      if (!made) return tl::unexpected(made.error());
+      if (!made) return std::unexpected(made.error());
       secret = std::move(*made);
     } while (problem_with_password("", secret.reveal(), ""));
   }
@@ -205,7 +205,7 @@ Result<void> make_env_file(const std::string& folder) {
   ::unlink(before.c_str());
   if (failed == EEXIST) return fail(Errc::conflict, path + " already exists");
   errno = failed;
-  return failed == 0 ? Result<void>{} : tl::unexpected(os::errno_error("cannot create " + path));
+  return failed == 0 ? Result<void>{} : std::unexpected(os::errno_error("cannot create " + path));
 }
 
 bool Container::well() const {
@@ -226,14 +226,14 @@ Result<std::vector<Container>> containers_of(const std::string& project) {
   auto text = ask_docker({.arguments = {"ps", "--all", "--no-trunc", "--filter", "label=com.docker.compose.project=" + project,
                                         "--filter", "label=com.docker.compose.oneoff=False",
                                         "--format", kContainerFormat}});
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   return parse_containers(*text);
 }
 
 Result<std::vector<std::string>> names_of(const char* kind, const std::string& project) {
   auto text = ask_docker(
       {.arguments = {kind, "ls", "--filter", "label=com.docker.compose.project=" + project, "--format", "{{.Name}}"}});
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   std::vector<std::string> out;
   for (const std::string& line : split(*text, '\n')) {
     if (!trim(line).empty()) out.emplace_back(trim(line));
@@ -283,7 +283,7 @@ Result<std::vector<ContainerExits>> exits_of(const std::vector<Container>& conta
   std::vector<ContainerExits> out;
   if (containers.empty()) return out;
   auto text = ask_docker(call);
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   for (const std::string& line : split(*text, '\n')) {
     auto fields = split(line, '\t');
     if (fields.size() < 3) continue;

@@ -13,8 +13,8 @@ Failure docker_failure(const Error& error, std::string next) {
 
 Outcome<void> run_compose(const DockerCall& call) {
   auto answer = run_docker(call);
-  if (!answer) return tl::unexpected(docker_failure(answer.error()));
-  if (answer->code != 0) return tl::unexpected(docker_failure(docker_error(call, *answer)));
+  if (!answer) return std::unexpected(docker_failure(answer.error()));
+  if (answer->code != 0) return std::unexpected(docker_failure(docker_error(call, *answer)));
   return {};
 }
 

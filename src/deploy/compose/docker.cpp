@@ -68,12 +68,12 @@ std::string command_of(const DockerCall& call) {
 
 Result<DockerAnswer> run_docker(const DockerCall& call) {
   auto plan = plan_docker(call);
-  if (!plan) return tl::unexpected(plan.error());
+  if (!plan) return std::unexpected(plan.error());
   int out_ends[2], err_ends[2];
-  if (::pipe2(out_ends, O_CLOEXEC) != 0) return tl::unexpected(os::errno_error("pipe"));
+  if (::pipe2(out_ends, O_CLOEXEC) != 0) return std::unexpected(os::errno_error("pipe"));
   Stream streams[2] = {{os::Fd(out_ends[0]), {}}, {}};
   plan->out = os::Fd(out_ends[1]);
-  if (::pipe2(err_ends, O_CLOEXEC) != 0) return tl::unexpected(os::errno_error("pipe"));
+  if (::pipe2(err_ends, O_CLOEXEC) != 0) return std::unexpected(os::errno_error("pipe"));
   streams[1].fd = os::Fd(err_ends[0]);
   plan->err = os::Fd(err_ends[1]);
   DockerAnswer answer;
@@ -111,7 +111,7 @@ Result<DockerAnswer> run_docker(const DockerCall& call) {
     }
   }
   auto status = net::reap_child(child->pid, os::boot_now() + 30s);  // it has closed its outputs, so it ends at once
-  if (!status) return tl::unexpected(std::move(status.error()).context(command_of(call)));
+  if (!status) return std::unexpected(std::move(status.error()).context(command_of(call)));
   answer.code = status->code ? *status->code : 128 + *status->signal;
   return answer;
 }
@@ -141,17 +141,17 @@ Error docker_error(const DockerCall& call, const DockerAnswer& answer) {
 
 Result<std::string> ask_docker(const DockerCall& call) {
   auto answer = run_docker(call);
-  if (!answer) return tl::unexpected(answer.error());
-  if (answer->code != 0) return tl::unexpected(docker_error(call, *answer));
+  if (!answer) return std::unexpected(answer.error());
+  if (answer->code != 0) return std::unexpected(docker_error(call, *answer));
   return std::move(answer->output);
 }
 
 Result<void> check_docker() {
   auto answer = run_docker({.arguments = {"compose", "version", "--short"}});
-  if (!answer) return tl::unexpected(answer.error());
+  if (!answer) return std::unexpected(answer.error());
   if (answer->code != 0) return fail(Errc::not_found, "`docker` is installed, but the Compose v2 plugin is missing (docker compose version)");
   auto version = ask_docker({.arguments = {"version", "--format", "{{.Server.Version}}"}});
-  if (!version) return tl::unexpected(version.error());
+  if (!version) return std::unexpected(version.error());
   return {};
 }
 

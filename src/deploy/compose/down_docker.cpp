@@ -52,7 +52,7 @@ Outcome<void> stop_in_order(Context& context, const ComposeDeployment& deploymen
 // After the containers are removed. Returns the backup volume if it is kept.
 Outcome<std::string> remove_volumes(const ClusterFile& cluster, std::string kept) {
   auto volumes = names_of("volume", cluster.compose->project);
-  if (!volumes) return tl::unexpected(docker_failure(volumes.error()));
+  if (!volumes) return std::unexpected(docker_failure(volumes.error()));
   if (!kept.empty() && is_empty_volume(cluster, kept)) kept.clear();
   std::erase(*volumes, kept);
   if (volumes->empty()) return kept;
@@ -65,11 +65,11 @@ Outcome<std::string> remove_volumes(const ClusterFile& cluster, std::string kept
 Outcome<std::vector<std::string>> look_for_rest(const ClusterFile& cluster, bool purged, const std::string& kept) {
   std::vector<std::string> out;
   auto containers = containers_of(cluster.compose->project);
-  if (!containers) return tl::unexpected(docker_failure(containers.error()));
+  if (!containers) return std::unexpected(docker_failure(containers.error()));
   for (const auto& container : *containers) out.push_back("container " + container.service);
   for (const char* kind : {"volume", "network"}) {
     auto names = purged ? names_of(kind, cluster.compose->project) : Result<std::vector<std::string>>{};
-    if (!names) return tl::unexpected(docker_failure(names.error()));
+    if (!names) return std::unexpected(docker_failure(names.error()));
     std::erase(*names, kept);
     for (const std::string& name : *names) out.push_back(fmt::format("{} {}", kind, name));
   }
@@ -82,11 +82,11 @@ Done ComposeDeployment::down(Context& context, const DownOptions& options) const
   Progress& progress = context.progress;
   const ClusterFile& cluster = this->cluster();
   const std::string &folder = cluster.compose->folder, &project = cluster.compose->project;
-  if (auto there = check_docker(); !there) return tl::unexpected(docker_failure(there.error()));
+  if (auto there = check_docker(); !there) return std::unexpected(docker_failure(there.error()));
   auto containers = containers_of(cluster.compose->project);
-  if (!containers) return tl::unexpected(docker_failure(containers.error()));
+  if (!containers) return std::unexpected(docker_failure(containers.error()));
   auto backups = find_backup_volume(project);
-  if (!backups) return tl::unexpected(docker_failure(backups.error()));
+  if (!backups) return std::unexpected(docker_failure(backups.error()));
   if (!options.delete_volume.empty() && !backups->empty() && options.delete_volume != *backups)
     return give_up(Exit::usage, fmt::format("the backup volume of {} is {}, not {}", cluster.name, *backups, options.delete_volume));
   if (!options.delete_volume.empty()) backups->clear();
@@ -98,20 +98,20 @@ Done ComposeDeployment::down(Context& context, const DownOptions& options) const
   if (options.purge) {
     auto sure = progress.confirm(
         fmt::format("This stops cluster {} and deletes all its data in Docker's volumes{}. Continue?", cluster.name, except));
-    if (!sure) return tl::unexpected(sure.error());
+    if (!sure) return std::unexpected(sure.error());
   }
   auto lock = lock_cluster(context.progress, cluster.root, 120s);
-  if (!lock) return tl::unexpected(lock.error());
+  if (!lock) return std::unexpected(lock.error());
 
   bool ran = !containers->empty();
   for (const auto& container : *containers) {
     if (!container.paused() || options.purge) continue;
-    if (auto done = run_compose(compose_call(folder, project, {"unpause", container.service})); !done) return tl::unexpected(done.error());
+    if (auto done = run_compose(compose_call(folder, project, {"unpause", container.service})); !done) return std::unexpected(done.error());
     progress.say(fmt::format("{} was frozen: thawed", container.service));
   }
   // What is about to be deleted need not be closed first.
   if (!options.purge) {
-    if (auto done = stop_in_order(context, *this, *containers, options.timeout_s); !done) return tl::unexpected(done.error());
+    if (auto done = stop_in_order(context, *this, *containers, options.timeout_s); !done) return std::unexpected(done.error());
   }
   // `down --volumes` would delete the backups. `rm --volumes` deletes only anonymous volumes.
   std::vector<std::vector<std::string>> commands = {with_patience({"down"}, options.purge ? 0 : options.timeout_s)};
@@ -120,14 +120,14 @@ Done ComposeDeployment::down(Context& context, const DownOptions& options) const
     command.insert(command.begin(), {"--profile", "monitoring"});  // else its containers stay, and the network with them
     DockerCall call = compose_call(folder, project, command);
     call.patience = from_seconds(options.timeout_s + 120);
-    if (auto done = run_compose(call); !done) return tl::unexpected(done.error());
+    if (auto done = run_compose(call); !done) return std::unexpected(done.error());
   }
   const Outcome<std::string> kept = options.purge ? remove_volumes(cluster, *backups) : std::string();
-  if (!kept) return tl::unexpected(kept.error());
+  if (!kept) return std::unexpected(kept.error());
   if (ran) progress.phase(options.purge ? "removed the containers, the network and the data volumes" : "removed the containers and the network");
 
   auto left = look_for_rest(cluster, options.purge, *kept);
-  if (!left) return tl::unexpected(left.error());
+  if (!left) return std::unexpected(left.error());
   // Containers of another engine than the one that was asked (DOCKER_HOST) hold them still.
   for (uint16_t port : cluster.ports()) {
     if ((options.purge || !ran) && !os::port_is_free(port)) left->push_back(os::describe_holder(os::find_holder(port)));
@@ -141,8 +141,8 @@ Done ComposeDeployment::down(Context& context, const DownOptions& options) const
                      : fmt::format("{} is already down", cluster.name));
     return Exit::done;
   }
-  if (auto done = os::remove_tree(cluster.root); !done) return tl::unexpected(as_failure(done.error()));
-  if (auto done = context.registry.remove(cluster.name); !done) return tl::unexpected(done.error());
+  if (auto done = os::remove_tree(cluster.root); !done) return std::unexpected(as_failure(done.error()));
+  if (auto done = context.registry.remove(cluster.name); !done) return std::unexpected(done.error());
   std::string env = env_file_path(folder);
   progress.say(fmt::format("{} was removed: no containers, networks, {}volumes or open ports ({} checked) remain{}", cluster.name,
                            kept->empty() ? "" : "data ", cluster.ports().size(), os::exists(env) ? "; " + env + " was kept" : ""));

@@ -40,7 +40,7 @@ Outcome<void> ComposeDeployment::read_logs(const LogsOptions& options, const Log
   std::vector<std::string> all;
   so_far.on_lines = [&](const std::vector<std::string>& lines) { all.insert(all.end(), lines.begin(), lines.end()); };
   so_far.patience.reset();
-  if (auto done = run_compose(so_far); !done) return tl::unexpected(done.error());
+  if (auto done = run_compose(so_far); !done) return std::unexpected(done.error());
   print(all);
   if (!options.follow) return {};
   // Docker gives what is as new as that again.
@@ -54,7 +54,7 @@ Outcome<void> ComposeDeployment::read_logs(const LogsOptions& options, const Log
     });
     print(texts);
   };
-  if (auto done = run_compose(follow); !done) return tl::unexpected(done.error());
+  if (auto done = run_compose(follow); !done) return std::unexpected(done.error());
   return {};
 }
 

@@ -22,7 +22,7 @@ Outcome<std::string> own_compose_folder(const client::Registry& registry, const 
   if (!os::exists(installed) || (directory != installed && directory != own)) return directory;
   if (look_only) return os::exists(own) ? own : directory;
   for (const std::string& part : {root.substr(0, root.rfind('/')), root}) {
-    if (auto made = os::make_private_folder(part); !made) return tl::unexpected(as_failure(made.error()));
+    if (auto made = os::make_private_folder(part); !made) return std::unexpected(as_failure(made.error()));
   }
   std::error_code error;
   files::create_directories(own, error);

@@ -109,7 +109,7 @@ struct SecondProject {
 Outcome<backup::Restored> ComposeDeployment::restore_as_new(Context& context, RestoreRequest request) const {
   UpOptions& start = request.cluster;
   start.nodes = static_cast<int>(cluster().nodes.size());
-  if (auto placed = place_new_cluster(context, start); !placed) return tl::unexpected(placed.error());
+  if (auto placed = place_new_cluster(context, start); !placed) return std::unexpected(placed.error());
   if (!start.data_dir.empty())
     return give_up(Exit::usage, "--data-dir cannot be used with containers, which store their data in volumes");
   if (!start.pg_bin_dir.empty())
@@ -119,7 +119,7 @@ Outcome<backup::Restored> ComposeDeployment::restore_as_new(Context& context, Re
   const std::string directory = context.registry.docker_folder(start.name) + "/compose";
   auto config = ask_docker(compose_call(cluster().compose->folder, "", {"config", "--format", "json"}))
                     .and_then(wire::parse_json_value);
-  if (!config) return tl::unexpected(as_failure(config.error()));
+  if (!config) return std::unexpected(as_failure(config.error()));
   // Its name is new, so no volume of an earlier project is mistaken for an empty one.
   SecondProject project{"pgdba-" + backup::random_word(), request.repository.plan.repo, *start.port_offset,
                         std::move(*config)};
@@ -133,14 +133,14 @@ Outcome<backup::Restored> ComposeDeployment::restore_as_new(Context& context, Re
   if (written) written = os::make_private_folder(directory);
   if (written) written = os::write_atomic(directory + "/docker-compose.yml", wire::format_yaml_value(project.file()));
   if (written) written = os::write_atomic(env_file_path(directory), "# All values are set in docker-compose.yml.\n");
-  if (!written) return tl::unexpected(as_failure(written.error()));
+  if (!written) return std::unexpected(as_failure(written.error()));
   UpOptions containers;
   containers.name = start.name;
   containers.docker = true;
   containers.compose_dir = directory;
   containers.timeout_s = start.timeout_s;
   containers.on_ready = start.on_ready;
-  if (auto running = up_docker(context, containers); !running) return tl::unexpected(running.error());
+  if (auto running = up_docker(context, containers); !running) return std::unexpected(running.error());
   context.progress.phase(start.name + " is running but empty; restoring the backup");
   return request.restore_in_place(project.repo_inside.empty() ? project.repo : project.repo_inside);
 }

@@ -171,11 +171,11 @@ Done start_project(Context& context, const UpOptions& options, const DockerPlan&
                                is_new ? "" : "starting ", project.nodes.size(), project.etcd.size(), folder));
   }
   auto patience = from_seconds(options.timeout_s);
-  if (auto done = thaw(progress, plan); !done) return tl::unexpected(done.error());
-  if (auto done = start_containers(progress, project, patience); !done) return tl::unexpected(done.error());
+  if (auto done = thaw(progress, plan); !done) return std::unexpected(done.error());
+  if (auto done = start_containers(progress, project, patience); !done) return std::unexpected(done.error());
   auto after = containers_of(project.name);
-  if (!after) return tl::unexpected(docker_failure(after.error()));
-  if (auto stored = store_generated_password(project, *after, cluster); !stored) return tl::unexpected(as_failure(stored.error()));
+  if (!after) return std::unexpected(docker_failure(after.error()));
+  if (auto stored = store_generated_password(project, *after, cluster); !stored) return std::unexpected(as_failure(stored.error()));
 
   ComposeDeployment deployment(cluster, os::current_identity());
   Target& target = deployment.target();
@@ -184,15 +184,15 @@ Done start_project(Context& context, const UpOptions& options, const DockerPlan&
   if (before.size() == project.services().size() && running(*after) == before) {
     waiting.look_closely();
     if (waiting.full().sight.healthy()) {
-      if (auto wrote = waiting.write(); !wrote) return tl::unexpected(wrote.error());
-      if (auto wrote = waiting.pooler(); !wrote) return tl::unexpected(wrote.error());
+      if (auto wrote = waiting.write(); !wrote) return std::unexpected(wrote.error());
+      if (auto wrote = waiting.pooler(); !wrote) return std::unexpected(wrote.error());
       progress.say(fmt::format("{} is already running and healthy; nothing was changed", options.name));
       options.on_ready(deployment, waiting.full());
       return Exit::done;
     }
     progress.phase(fmt::format("{}: waiting until it is healthy", options.name));
   }
-  if (auto done = wait_serving(progress, waiting, cluster); !done) return tl::unexpected(done.error());
+  if (auto done = wait_serving(progress, waiting, cluster); !done) return std::unexpected(done.error());
   if (is_new) progress.say(kNamesAreNoRoles);
   options.on_ready(deployment, waiting.full());
   return Exit::done;
@@ -206,27 +206,27 @@ Done up_docker(Context& context, const UpOptions& options) {
                    "the same command without --secure-etcd; etcd then requires a password");
   }
   Progress& progress = context.progress;
-  if (auto good = check_docker_options(options); !good) return tl::unexpected(good.error());
+  if (auto good = check_docker_options(options); !good) return std::unexpected(good.error());
   auto known = context.registry.read();
-  if (!known) return tl::unexpected(known.error());
+  if (!known) return std::unexpected(known.error());
   auto entry = std::ranges::find(*known, options.name, &Registered::name);
   bool registered = entry != known->end() && !entry->compose.empty();
   std::string root = registered ? entry->root : context.registry.docker_folder(options.name);
   auto old = read_cluster_file(root);
   // One that cannot be read is written anew, but not what a newer pgdba wrote.
-  if (!old && old.error().code == Errc::conflict) return tl::unexpected(as_failure(old.error()));
+  if (!old && old.error().code == Errc::conflict) return std::unexpected(as_failure(old.error()));
   if (std::string native = default_root(options.name); !registered && os::exists(cluster_file_path(native))) {
     return give_up(Exit::refused, fmt::format("{} is the name of a non-Docker cluster in {}", options.name, native),
                    "pgdba up --docker --name OTHER");
   }
   auto folder = find_compose_folder(options, registered ? entry->compose : old && old->compose ? old->compose->folder : "");
   if (folder) folder = own_compose_folder(context.registry, *folder, progress.dry_run());
-  if (!folder) return tl::unexpected(folder.error());
+  if (!folder) return std::unexpected(folder.error());
   auto plan = plan_up_docker(*folder);
-  if (!plan) return tl::unexpected(plan.error());
-  if (auto good = check_free_name(context, options, plan->project); !good) return tl::unexpected(good.error());
-  if (auto free = check_published_ports(*plan, old ? old->ports() : std::vector<uint16_t>{}); !free) return tl::unexpected(free.error());
-  if (auto good = check_passwords(context, *plan); !good) return tl::unexpected(good.error());
+  if (!plan) return std::unexpected(plan.error());
+  if (auto good = check_free_name(context, options, plan->project); !good) return std::unexpected(good.error());
+  if (auto free = check_published_ports(*plan, old ? old->ports() : std::vector<uint16_t>{}); !free) return std::unexpected(free.error());
+  if (auto good = check_passwords(context, *plan); !good) return std::unexpected(good.error());
   if (progress.dry_run()) {
     progress.plan(fmt::format("would {} cluster {} in containers of {}{}: {} nodes, PostgreSQL from port {}, REST from {}, the pooler on {}\n",
                               plan->has_data ? "start" : "create", options.name, *folder,
@@ -237,21 +237,21 @@ Done up_docker(Context& context, const UpOptions& options) {
   mode_t mask = ::umask(077);  // for the folders above, too
   auto made = os::make_private_folder(root);
   ::umask(mask);
-  if (!made) return tl::unexpected(as_failure(made.error()));
+  if (!made) return std::unexpected(as_failure(made.error()));
   auto lock = lock_cluster(context.progress, root, 60s);
-  if (!lock) return tl::unexpected(lock.error());
+  if (!lock) return std::unexpected(lock.error());
   if (plan->makes_env) {
     auto env = make_env_file(*folder);
-    if (!env && env.error().code != Errc::conflict) return tl::unexpected(as_failure(env.error()));
+    if (!env && env.error().code != Errc::conflict) return std::unexpected(as_failure(env.error()));
     if (env) progress.say(fmt::format("created {} with two random passwords, readable only by you", env_file_path(*folder)));
     plan = plan_up_docker(*folder);
-    if (!plan) return tl::unexpected(plan.error());
+    if (!plan) return std::unexpected(plan.error());
   }
   const ComposeProject& project = plan->project;
   if (!plan->overridden.empty()) progress.warn(fmt::format("the environment overrides {} in .env", join(plan->overridden, ", ")));
   const ClusterFile cluster =
       cluster_of(project, options.name, root, old ? old->created : context.loop.wall_now());
-  if (auto done = write_compose_state(cluster, project); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = write_compose_state(cluster, project); !done) return std::unexpected(as_failure(done.error()));
   Registered now;
   now.name = options.name;
   now.managed = true;
@@ -259,7 +259,7 @@ Done up_docker(Context& context, const UpOptions& options) {
   now.compose = *folder;
   now.scope = project.scope;
   now.added = cluster.created;
-  if (auto done = context.registry.put(now); !done) return tl::unexpected(done.error());
+  if (auto done = context.registry.put(now); !done) return std::unexpected(done.error());
   return start_project(context, options, *plan, cluster, *folder);
 }
 

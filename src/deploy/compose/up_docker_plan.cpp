@@ -61,7 +61,7 @@ Outcome<std::string> find_compose_folder(const UpOptions& options, const std::st
 }
 
 Outcome<DockerPlan> plan_up_docker(const std::string& folder) {
-  if (auto there = check_docker(); !there) return tl::unexpected(docker_failure(there.error()));
+  if (auto there = check_docker(); !there) return std::unexpected(docker_failure(there.error()));
   DockerPlan plan;
   const std::string env = env_file_path(folder), to_edit = fmt::format("edit {}, then: pgdba up --docker", env);
   plan.overridden = passwords_in_environment();
@@ -73,13 +73,13 @@ Outcome<DockerPlan> plan_up_docker(const std::string& folder) {
   if (os::exists(env) && ::access(env.c_str(), R_OK) != 0)
     return give_up(Exit::failed, os::errno_text("cannot read " + env), fmt::format("sudo chown $USER {}   or, as its owner: pgdba up --docker", env));
   auto project = read_compose_project(folder);
-  if (!project) return tl::unexpected(docker_failure(project.error(), to_edit));
+  if (!project) return std::unexpected(docker_failure(project.error(), to_edit));
   if (auto problem = plan.makes_env ? std::nullopt : problem_with_passwords(*project))
     return give_up(Exit::refused, *problem, to_edit);
   auto containers = containers_of(project->name);
-  if (!containers) return tl::unexpected(docker_failure(containers.error()));
+  if (!containers) return std::unexpected(docker_failure(containers.error()));
   auto volumes = names_of("volume", project->name);
-  if (!volumes) return tl::unexpected(docker_failure(volumes.error()));
+  if (!volumes) return std::unexpected(docker_failure(volumes.error()));
   std::erase(*volumes, find_backup_volume(project->name).value_or(""));  // `down --purge` keeps it
   plan.has_data = !volumes->empty();
   if (plan.makes_env && plan.has_data) {
@@ -142,7 +142,7 @@ Outcome<void> check_passwords(Context& context, const DockerPlan& plan) {
 // What `cluster connect` registered of this very project is replaced; any other cluster keeps its name.
 Outcome<void> check_free_name(const Context& context, const UpOptions& options, const ComposeProject& project) {
   auto known = context.registry.read();
-  if (!known) return tl::unexpected(known.error());
+  if (!known) return std::unexpected(known.error());
   for (const Registered& entry : *known) {
     if (entry.name != options.name && entry.compose == project.folder && os::exists(cluster_file_path(entry.root))) {
       return give_up(Exit::refused, fmt::format("the containers of {} are already registered as cluster {}", project.folder, entry.name),

@@ -21,7 +21,7 @@ class Containers : public ServiceControl {
   // Once before anything is asked, and after each change.
   Outcome<void> look() {
     auto found = containers_of(cluster_.compose->project);
-    if (!found) return tl::unexpected(docker_failure(found.error()));
+    if (!found) return std::unexpected(docker_failure(found.error()));
     containers_ = std::move(*found);
     return {};
   }
@@ -77,8 +77,8 @@ Outcome<std::string> Containers::act(Verb verb, const std::string& name) {
   }
   DockerCall call = compose_call(cluster_.compose->folder, cluster_.compose->project, command);
   call.patience = from_seconds(timeout_s_ + 60);
-  if (auto done = run_compose(call); !done) return tl::unexpected(done.error());
-  if (auto seen = look(); !seen) return tl::unexpected(seen.error());
+  if (auto done = run_compose(call); !done) return std::unexpected(done.error());
+  if (auto seen = look(); !seen) return std::unexpected(seen.error());
   bool as_wanted = verb == Verb::stop || verb == Verb::kill ? is_down(name) : is_frozen(name) == (verb == Verb::freeze) && !is_down(name);
   if (!as_wanted)
     return give_up(Exit::failed, fmt::format("the Docker command succeeded, but {} is not {}", name, past(verb)), "pgdba status" + flag_);
@@ -89,9 +89,9 @@ Outcome<std::string> Containers::act(Verb verb, const std::string& name) {
 
 Outcome<std::unique_ptr<ServiceControl>> ComposeDeployment::control(Context& context, Verb, double timeout_s) const {
   auto lock = lock_cluster(context.progress, cluster().root, 120s);
-  if (!lock) return tl::unexpected(lock.error());
+  if (!lock) return std::unexpected(lock.error());
   auto containers = std::make_unique<Containers>(*this, std::move(*lock), timeout_s);
-  if (auto seen = containers->look(); !seen) return tl::unexpected(seen.error());
+  if (auto seen = containers->look(); !seen) return std::unexpected(seen.error());
   return containers;
 }
 

@@ -138,7 +138,7 @@ Spec agent_spec(const ClusterFile& cluster, const ClusterFile::Node& node) {
 
 Result<void> write_patroni_files(const ClusterFile& cluster) {
   auto secrets = ensure_secrets(cluster);
-  if (!secrets) return tl::unexpected(secrets.error());
+  if (!secrets) return std::unexpected(secrets.error());
   const bool new_cluster = std::ranges::none_of(cluster.nodes, [&](const auto& node) {
     std::error_code problem;
     return !std::filesystem::is_empty(cluster.data_dir(node.name), problem) && !problem;
@@ -163,7 +163,7 @@ Result<void> write_node_files(const ClusterFile& cluster) {
     if (auto done = os::make_private_folder(folder); !done) return done;
   }
   auto secrets = ensure_secrets(cluster);
-  if (!secrets) return tl::unexpected(secrets.error());
+  if (!secrets) return std::unexpected(secrets.error());
   if (auto done = os::write_atomic(cluster.passfile(), passfile_text(cluster, *secrets)); !done) return done;
   if (auto done = os::write_atomic(cluster.root + "/curlrc", curl_config_text(*secrets)); !done) return done;
   if (auto done = write_patroni_files(cluster); !done) return done;

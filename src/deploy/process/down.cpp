@@ -29,7 +29,7 @@ Outcome<std::vector<std::string>> end_all(const Machine& machine, const std::vec
   for (std::thread& thread : threads) thread.join();
   std::vector<std::string> killed;
   for (size_t i = 0; i < names.size(); ++i) {
-    if (!*results[i]) return tl::unexpected(as_failure(results[i]->error()));
+    if (!*results[i]) return std::unexpected(as_failure(results[i]->error()));
     if ((*results[i])->killed) killed.push_back(names[i]);
   }
   return killed;
@@ -46,7 +46,7 @@ Outcome<void> end_in_order(Context& context, const DownOptions& options, const D
   // A node that is to stop cleanly asks etcd, and waits for the others.
   for (const std::string& name : options.purge ? std::vector<std::string>{} : machine.names()) {
     if (!machine.report(name).frozen) continue;
-    if (auto thawed = machine.thaw(name); !thawed) return tl::unexpected(as_failure(thawed.error()));
+    if (auto thawed = machine.thaw(name); !thawed) return std::unexpected(as_failure(thawed.error()));
     progress.say(fmt::format("{} was frozen: thawed", name));
   }
   Rest rest(context.loop, deployment.target().credentials, deployment.target().tls);
@@ -67,11 +67,11 @@ Outcome<void> end_in_order(Context& context, const DownOptions& options, const D
     if (names.empty()) continue;
     // What is about to be deleted need not be closed first.
     auto done = end_all(machine, names, !options.purge, from_seconds(options.timeout_s));
-    if (!done) return tl::unexpected(done.error());
+    if (!done) return std::unexpected(done.error());
     killed.insert(killed.end(), done->begin(), done->end());
     if (ran) progress.phase("stopped " + join(names, ", "));
   }
-  if (auto done = machine.stop_supervisor(); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = machine.stop_supervisor(); !done) return std::unexpected(as_failure(done.error()));
   for (const std::string& name : killed)
     progress.warn(fmt::format("{} did not stop within {:.0f} s and was killed; its next start recovers from its WAL",
                               name, options.timeout_s));
@@ -83,13 +83,13 @@ Done delete_cluster(Context& context, const Target& target, const Machine& machi
   const ClusterFile& cluster = machine.cluster();
   progress.phase("deleting " + cluster.root);
   auto outside = remove_outside(cluster);
-  if (!outside) return tl::unexpected(as_failure(outside.error()));
+  if (!outside) return std::unexpected(as_failure(outside.error()));
   auto left = machine.purge();
-  if (!left) return tl::unexpected(as_failure(left.error()));
+  if (!left) return std::unexpected(as_failure(left.error()));
   if (!left->empty())
     return give_up(Exit::partly, "could not remove everything: " + join(*left, "; "),
                    "pgdba down" + target.flag() + " --purge");
-  if (auto done = context.registry.remove(cluster.name); !done) return tl::unexpected(done.error());
+  if (auto done = context.registry.remove(cluster.name); !done) return std::unexpected(done.error());
   if (!outside->empty())
     progress.warn(fmt::format("tablespaces or WAL of {} remain outside its directory, where other servers may use them: {}", cluster.name, join(*outside, ", ")));
   progress.say(fmt::format("{} was removed: no processes, open ports ({} checked) or files remain", cluster.name,
@@ -122,15 +122,15 @@ Done ProcessDeployment::down(Context& context, const DownOptions& options) const
     warn_of_backup_key(progress, cluster);
     auto sure = progress.confirm(
         fmt::format("This stops cluster {} and deletes all its data in {}. Continue?", cluster.name, cluster.root));
-    if (!sure) return tl::unexpected(sure.error());
+    if (!sure) return std::unexpected(sure.error());
   }
   os::ActAs act(identity());
   auto lock = lock_cluster(context.progress, cluster.root, 120s);
-  if (!lock) return tl::unexpected(lock.error());
+  if (!lock) return std::unexpected(lock.error());
 
   Machine machine(cluster);
   bool ran = machine.anything_runs();
-  if (auto done = end_in_order(context, options, *this, machine, ran); !done) return tl::unexpected(done.error());
+  if (auto done = end_in_order(context, options, *this, machine, ran); !done) return std::unexpected(done.error());
   if (options.purge) return delete_cluster(context, target(), machine);
 
   for (const std::string& name : machine.names()) {
@@ -150,17 +150,17 @@ Done ProcessDeployment::down(Context& context, const DownOptions& options) const
 Done forget_unmade(Context& context, const DownOptions& options, const Failure& not_found) {
   Progress& progress = context.progress;
   auto known = options.purge ? context.registry.read() : Outcome<std::vector<Registered>>{};
-  if (!known) return tl::unexpected(not_found);
+  if (!known) return std::unexpected(not_found);
   std::string name = options.target.name.empty() && known->size() == 1 ? known->front().name : options.target.name;
   auto gone = std::ranges::find_if(
       *known, [&](const Registered& r) { return r.managed && r.compose.empty() && r.name == name && nothing_made(r.root); });
-  if (gone == known->end()) return tl::unexpected(not_found);
+  if (gone == known->end()) return std::unexpected(not_found);
   if (progress.dry_run()) {
     progress.plan(fmt::format("would remove {} from the cluster list\n", name));
     return Exit::done;
   }
-  if (auto done = os::remove_tree(gone->root); !done) return tl::unexpected(as_failure(done.error()));
-  if (auto done = context.registry.remove(name); !done) return tl::unexpected(done.error());
+  if (auto done = os::remove_tree(gone->root); !done) return std::unexpected(as_failure(done.error()));
+  if (auto done = context.registry.remove(name); !done) return std::unexpected(done.error());
   progress.say(fmt::format("{} has no files left; removed it from the cluster list", name));
   return Exit::done;
 }

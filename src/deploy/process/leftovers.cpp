@@ -92,7 +92,7 @@ Result<void> copy_program(const std::string& target) {
     return ::open("/proc/self/exe", O_RDONLY | O_CLOEXEC);
   };
   os::Fd from(open_as_caller());
-  if (!from) return tl::unexpected(os::errno_error("cannot read the pgdba executable"));
+  if (!from) return std::unexpected(os::errno_error("cannot read the pgdba executable"));
   return os::copy_durably(from.get(), target, {.path = fmt::format("{}.{}.tmp", target, ::getpid()), .mode = 0755}, os::errno_error);
 }
 
@@ -129,13 +129,13 @@ std::string why_unusable(const ClusterFile& cluster, const std::string& node) {
 Result<std::string> program_for(const os::Identity& identity, const std::string& root) {
   if (!identity.dropped) return std::string();
   pid_t pid = ::fork();
-  if (pid < 0) return tl::unexpected(os::errno_error("fork"));
+  if (pid < 0) return std::unexpected(os::errno_error("fork"));
   if (pid == 0) ::_exit(os::become_for_good(identity) && ::access("/proc/self/exe", R_OK | X_OK) == 0 ? 0 : 1);
   auto status = net::reap_child(pid, os::boot_now() + 30s);  // the user database may be remote
-  if (!status) return tl::unexpected(std::move(status.error()).context("while switching to user " + identity.user));
+  if (!status) return std::unexpected(std::move(status.error()).context("while switching to user " + identity.user));
   if (status->success()) return std::string();
   std::string target = root + "/pgdba";
-  if (auto done = copy_program(target); !done) return tl::unexpected(done.error());
+  if (auto done = copy_program(target); !done) return std::unexpected(done.error());
   return target;
 }
 

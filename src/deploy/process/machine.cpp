@@ -138,7 +138,7 @@ bool Machine::anything_runs() const {
 Result<os::ProcessId> Machine::ensure_supervisor(const os::Identity& identity) const {
   if (auto id = supervisor()) return *id;
   auto program = program_for(identity, cluster_.root);
-  if (!program) return tl::unexpected(program.error());
+  if (!program) return std::unexpected(program.error());
   return start_supervisor(supervised_, cluster_.root + "/log/supervisor.log", identity, *program);
 }
 
@@ -154,7 +154,7 @@ Result<void> Machine::stop_supervisor() const {
 }
 
 Result<Reached> Machine::stop(const std::string& name, Duration timeout) const {
-  if (auto done = want(name, Want::stopped); !done) return tl::unexpected(done.error());
+  if (auto done = want(name, Want::stopped); !done) return std::unexpected(done.error());
   auto give_up = os::boot_now() + timeout;
   Reached reached = count(processes(name));
   auto id = supervised_.running(name);
@@ -175,16 +175,16 @@ Result<Reached> Machine::stop(const std::string& name, Duration timeout) const {
   // Before the timeout, only the pooler and helper processes such as pgBackRest can remain.
   reached.killed = os::boot_now() >= give_up;
   auto killed = os::kill_node(mark(name), 10s);
-  if (!killed) return tl::unexpected(killed.error());
+  if (!killed) return std::unexpected(killed.error());
   return reached;
 }
 
 Result<Reached> Machine::kill(const std::string& name) const {
-  if (auto done = want(name, Want::killed); !done) return tl::unexpected(done.error());
+  if (auto done = want(name, Want::killed); !done) return std::unexpected(done.error());
   Reached reached = count(processes(name));  // before: the dead have no command line
   remember_shared_memory(cluster_, name, processes(name));
   auto killed = os::kill_node(mark(name), 10s);
-  if (!killed) return tl::unexpected(killed.error());
+  if (!killed) return std::unexpected(killed.error());
   return reached;
 }
 
@@ -225,7 +225,7 @@ Result<os::ProcessId> Machine::wait_started(const std::string& name, Duration pa
 Result<std::vector<std::string>> Machine::purge() const {
   for (const auto& node : cluster_.nodes) remove_shared_memory(cluster_, node.name);
   if (cluster_.socket_root != cluster_.root + "/run") {
-    if (auto done = os::remove_tree(cluster_.socket_root); !done) return tl::unexpected(done.error());
+    if (auto done = os::remove_tree(cluster_.socket_root); !done) return std::unexpected(done.error());
   }
   std::vector<std::string> left;
   for (const std::string& name : names()) {

@@ -54,11 +54,11 @@ Outcome<std::string> Processes::start(const std::string& name) {
   auto report = machine_.report(name);
   if (report.id && report.want == Want::up) return fmt::format("{} is already running", name);
   machine_.supervised().forget_exits(name);
-  if (auto done = machine_.want(name, Want::up); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = machine_.want(name, Want::up); !done) return std::unexpected(as_failure(done.error()));
   if (auto supervisor = machine_.ensure_supervisor(deployment_.identity()); !supervisor)
-    return tl::unexpected(as_failure(supervisor.error()));
+    return std::unexpected(as_failure(supervisor.error()));
   auto id = machine_.wait_started(name, 15s);
-  if (!id) return tl::unexpected(as_failure(id.error(), "pgdba logs" + flag_ + " supervisor"));
+  if (!id) return std::unexpected(as_failure(id.error(), "pgdba logs" + flag_ + " supervisor"));
   return fmt::format("started {} (process {})", name, id->pid);
 }
 
@@ -77,7 +77,7 @@ Outcome<std::string> Processes::act(Verb verb, const std::string& name) {
     case Verb::thaw: reached = machine_.thaw(name); break;
     case Verb::start: break;
   }
-  if (!reached) return tl::unexpected(as_failure(reached.error()));
+  if (!reached) return std::unexpected(as_failure(reached.error()));
   if (reached->pids.empty()) return fmt::format("{} was not running; it stays down until `pgdba start {}`", name, name);
   std::string line = fmt::format("{} {}: {}", past(verb), name, describe(*reached));
   if (reached->killed) line += fmt::format(" (killed, because it did not stop within {:.0f} s)", timeout_s_);
@@ -88,7 +88,7 @@ Outcome<std::string> Processes::act(Verb verb, const std::string& name) {
 
 Outcome<std::unique_ptr<ServiceControl>> ProcessDeployment::control(Context& context, Verb, double timeout_s) const {
   auto lock = lock_cluster(context.progress, cluster().root, 120s);
-  if (!lock) return tl::unexpected(lock.error());
+  if (!lock) return std::unexpected(lock.error());
   return std::make_unique<Processes>(context, *this, std::move(*lock), timeout_s);
 }
 

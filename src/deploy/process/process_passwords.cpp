@@ -28,7 +28,7 @@ class ProcessPasswordHosts final : public PasswordHosts {
 
   Result<void> publish(const wire::PasswordRotation& rotation, const std::string& previous_step) override {
     const auto lock = os::FileLock::take(cluster_.root + "/lock", 30s);
-    if (!lock) return tl::unexpected(lock.error());
+    if (!lock) return std::unexpected(lock.error());
     if (auto same = expect_rotation_step(cluster_.secrets(), previous_step); !same) return same;
     return store_rotation(cluster_.secrets(), rotation, {}, [&] {
       if (!rotation.in_progress()) restart_exporters();

@@ -104,7 +104,7 @@ void add_local_data_directories(const Context& context, std::vector<std::string>
 
 Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   UpOptions& wanted = request.cluster;
-  if (auto placed = place_new_cluster(context, wanted); !placed) return tl::unexpected(placed.error());
+  if (auto placed = place_new_cluster(context, wanted); !placed) return std::unexpected(placed.error());
   const int major = static_cast<int>(parse_int(request.postgres).value_or(-1));
   const bool has_own_programs = !wanted.pg_bin_dir.empty();
   for (const std::string& data_dir : request.neighbors) {
@@ -116,7 +116,7 @@ Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   if (wanted.pg_bin_dir.empty()) wanted.pg_bin_dir = pg::find_install("", major).value_or(pg::Install()).bin_dir;
   add_local_data_directories(context, request.neighbors);
   auto root = find_root(context, wanted);
-  if (!root) return tl::unexpected(root.error());
+  if (!root) return std::unexpected(root.error());
   if (auto problem = problem_with_root(*root))
     return give_up(Exit::usage, fmt::format("{} {}", *root, *problem), "another --data-dir");
   bool would_be_emptied = false;
@@ -128,7 +128,7 @@ Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   }
   // As the caller: it reads the caller's list of clusters.
   auto made = plan_up(context, wanted, *root, request.identity, would_be_emptied);
-  if (!made) return tl::unexpected(made.error());
+  if (!made) return std::unexpected(made.error());
   if (!made->is_new) return name_is_taken(wanted.name);
   if (made->cluster.pg_major != major && has_own_programs)
     return give_up(Exit::failed,
@@ -154,7 +154,7 @@ Result<backup::Restored> make_cluster(Context& context, const RestoreRequest& re
   auto done = backup::write_settings(repository);
   if (done) done = os::make_private_folder(cluster.node_folder(cluster.nodes.front().name));
   const auto secrets = done.and_then([&] { return ensure_secrets(cluster); });
-  if (!secrets) return tl::unexpected(secrets.error());
+  if (!secrets) return std::unexpected(secrets.error());
   const backup::NewHome home{cluster.bin_dir,
                              cluster.socket_root + "/restore",
                              {{kSuperuser, secrets->superuser, {}},
@@ -205,9 +205,9 @@ Done purge_unfinished_restore(Context& context, const std::string& root) {
     context.progress.plan(fmt::format("would delete {}\n", what));
     return Exit::done;
   }
-  if (auto sure = context.progress.confirm(fmt::format("Delete {}?", what)); !sure) return tl::unexpected(sure.error());
+  if (auto sure = context.progress.confirm(fmt::format("Delete {}?", what)); !sure) return std::unexpected(sure.error());
   const auto owner = identity_at(root);
-  if (!owner) return tl::unexpected(owner.error());
+  if (!owner) return std::unexpected(owner.error());
   {
     const os::ActAs act(*owner);
     remove_leftover(root);
@@ -224,7 +224,7 @@ Done purge_unfinished_restore(Context& context, const std::string& root) {
 Outcome<backup::Restored> restore_as_processes(Context& context, RestoreRequest request) {
   Progress& progress = context.progress;
   const auto cluster = plan_restore(context, request);
-  if (!cluster) return tl::unexpected(cluster.error());
+  if (!cluster) return std::unexpected(cluster.error());
   const std::string what =
       fmt::format("{}, as the new cluster {} in {} (ports {} and {} onward)", request.description, cluster->name,
                   cluster->root, cluster->pooler_port, cluster->nodes.front().pg_port);
@@ -237,7 +237,7 @@ Outcome<backup::Restored> restore_as_processes(Context& context, RestoreRequest 
   }
   progress.say("restoring " + what);
   progress.restart_clock();
-  if (auto made = prepare_root(cluster->root, request.identity); !made) return tl::unexpected(made.error());
+  if (auto made = prepare_root(cluster->root, request.identity); !made) return std::unexpected(made.error());
   Result<backup::Restored> restored;
   {
     const os::ActAs act(request.identity);
@@ -251,7 +251,7 @@ Outcome<backup::Restored> restore_as_processes(Context& context, RestoreRequest 
     if (!restored) {
       remove_restored_files(cluster->root);
       if (!os::exists(cluster->root + kRestoreWork)) (void)os::remove_durably(cluster->root + "/lock");
-      return tl::unexpected(why_no_recovery(restored.error(), request.order.target));
+      return std::unexpected(why_no_recovery(restored.error(), request.order.target));
     }
   }
   say_last_transaction(progress, restored->last_transaction);
@@ -261,7 +261,7 @@ Outcome<backup::Restored> restore_as_processes(Context& context, RestoreRequest 
   start.data_dir = cluster->root;
   start.timeout_s = request.cluster.timeout_s;
   start.on_ready = request.cluster.on_ready;
-  return up_processes(context, start).map([&](Exit) { return *restored; });
+  return up_processes(context, start).transform([&](Exit) { return *restored; });
 }
 
 }  // namespace pgdba::deploy

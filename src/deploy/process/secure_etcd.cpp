@@ -42,10 +42,10 @@ class EtcdConversion {
     auto done = write_specs(cluster_, machine_.names_of_etcd());
     for (const Member& member : cluster_.etcd) {
       machine_.supervised().forget_exits(member.name);
-      if (done) done = machine_.thaw(member.name).map([](const Reached&) {});
+      if (done) done = machine_.thaw(member.name).transform([](const Reached&) {});
       if (done) done = machine_.want(member.name, Want::up);
     }
-    if (done) done = machine_.ensure_supervisor(identity_).map([](const os::ProcessId&) {});
+    if (done) done = machine_.ensure_supervisor(identity_).transform([](const os::ProcessId&) {});
     return done;
   }
 
@@ -65,7 +65,7 @@ class EtcdConversion {
   Result<void> wait_for_members(const std::string& except = {}) {
     for (const Member& member : cluster_.etcd) {
       if (member.name == except) continue;
-      if (auto read = post(member, "/v3/kv/range", R"({"key":"AA=="})"); !read) return tl::unexpected(read.error());
+      if (auto read = post(member, "/v3/kv/range", R"({"key":"AA=="})"); !read) return std::unexpected(read.error());
     }
     return {};
   }
@@ -73,18 +73,18 @@ class EtcdConversion {
   Result<void> update_peer_url(const Member& member) {
     const Member& other = member.name == cluster_.etcd.front().name ? cluster_.etcd.back() : cluster_.etcd.front();
     const auto listed = post(other, "/v3/cluster/member/list", "{}").and_then(wire::etcd::parse_members);
-    if (!listed) return tl::unexpected(listed.error());
+    if (!listed) return std::unexpected(listed.error());
     const auto found = std::ranges::find(*listed, member.name, &wire::etcd::Member::name);
     if (found == listed->end()) return fail(Errc::not_found, member.name + " is not in etcd's member list");
     const std::string body = fmt::format(R"({{"ID":"{}","peerURLs":["{}"]}})", found->id, member.peer_url());
-    return post(other, "/v3/cluster/member/update", body).map([](const std::string&) {});
+    return post(other, "/v3/cluster/member/update", body).transform([](const std::string&) {});
   }
 
   // The step is recorded only when the member can no longer run without TLS.
   Result<void> convert_peer(Member& member) {
     member.peer_tls = true;
     auto done = wait_for_members(member.name);
-    if (done) done = machine_.stop(member.name, 10s).map([](const Reached&) {});
+    if (done) done = machine_.stop(member.name, 10s).transform([](const Reached&) {});
     if (done) done = update_peer_url(member);
     if (done) done = write_specs(cluster_, machine_.names_of_etcd());
     if (done) done = write_cluster_file(cluster_);
@@ -108,11 +108,11 @@ Outcome<void> renew_etcd_certificate(Context& context, const UpPlan& plan, const
         fmt::format("restarting {} to replace the expired or unreadable certificate of etcd", plan.cluster.name));
     if (auto done = ProcessDeployment(plan.cluster, identity).stop_services(context); !done) return done;
   }
-  if (auto done = create_etcd_certificate(plan.cluster); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = create_etcd_certificate(plan.cluster); !done) return std::unexpected(as_failure(done.error()));
   return {};
 }
 
-tl::unexpected<Failure> conversion_failure(const ClusterFile& cluster, const char* state, const Error& error) {
+std::unexpected<Failure> conversion_failure(const ClusterFile& cluster, const char* state, const Error& error) {
   return give_up(error.code == Errc::timeout ? Exit::timed_out : Exit::failed,
                  fmt::format("the conversion of etcd to TLS {}: {}", state, error.text),
                  fmt::format("pgdba logs --name {0} etcd   then   pgdba up --name {0} --secure-etcd", cluster.name));
@@ -148,7 +148,7 @@ Outcome<void> convert_etcd(Context& context, ClusterFile& cluster, const os::Ide
 // Prepares a start with the steps that were recorded.
 Result<void> abandon_conversion(ClusterFile& cluster) {
   auto recorded = read_cluster_file(cluster.root);
-  if (!recorded) return tl::unexpected(recorded.error());
+  if (!recorded) return std::unexpected(recorded.error());
   cluster = std::move(*recorded);
   return write_node_files(cluster).and_then([&] { return write_specs(cluster, Machine(cluster).names()); });
 }
@@ -174,7 +174,7 @@ Outcome<void> prepare_secure_etcd(Context& context, const UpOptions& options, Up
   if (done || options.secure_etcd) return done;
   context.progress.warn(fmt::format("{}. Starting {} with etcd unprotected; to protect it: {}", done.error().text,
                                     cluster.name, done.error().next));
-  if (auto written = abandon_conversion(cluster); !written) return tl::unexpected(as_failure(written.error()));
+  if (auto written = abandon_conversion(cluster); !written) return std::unexpected(as_failure(written.error()));
   return {};
 }
 

@@ -114,7 +114,7 @@ Result<std::vector<std::string>> remove_outside(const ClusterFile& cluster) {
     for (const std::string& path : *left) {
       if (!os::real_path(path).starts_with(root)) out.insert(path);
     }
-    if (auto opened = pg::allow_tablespaces(layout, true, false); !opened) return tl::unexpected(opened.error());
+    if (auto opened = pg::allow_tablespaces(layout, true, false); !opened) return std::unexpected(opened.error());
   }
   return std::vector<std::string>(out.begin(), out.end());
 }

@@ -47,14 +47,14 @@ Outcome<std::vector<std::string>> want_all(const Context& context, const Machine
   for (const std::string& name : machine.names()) {
     auto report = machine.report(name);
     if (report.frozen) {
-      if (auto thawed = machine.thaw(name); !thawed) return tl::unexpected(as_failure(thawed.error()));
+      if (auto thawed = machine.thaw(name); !thawed) return std::unexpected(as_failure(thawed.error()));
       context.progress.say(fmt::format("{} was frozen: thawed", name));
     }
     if (!report.id) {
       started.push_back(name);
       machine.supervised().forget_exits(name);
     }
-    if (auto done = machine.want(name, Want::up); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = machine.want(name, Want::up); !done) return std::unexpected(as_failure(done.error()));
   }
   return started;
 }
@@ -65,7 +65,7 @@ Outcome<void> start_new_etcd(const Machine& machine, Waiting& waiting) {
   const ClusterFile& cluster = machine.cluster();
   if (auto answers = waiting.peer(cluster.etcd.front()); !answers) return answers;
   if (auto done = write_specs(cluster, machine.names_of_etcd()); !done)
-    return tl::unexpected(as_failure(done.error()));
+    return std::unexpected(as_failure(done.error()));
   return {};
 }
 
@@ -83,7 +83,7 @@ Outcome<void> wait_ready(Context& context, const UpPlan& plan, const Machine& ma
     progress.phase(fmt::format("{} is initializing the database", cluster.nodes.front().name));
   }
   if (plan.etcd_is_new) {
-    if (auto done = write_specs(cluster, machine.names()); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = write_specs(cluster, machine.names()); !done) return std::unexpected(as_failure(done.error()));
   }
   return wait_serving(progress, waiting, cluster);
 }
@@ -118,16 +118,16 @@ Outcome<void> write_cluster(Context& context, const UpOptions& options, const Up
   entry.managed = true;
   entry.root = root;
   entry.added = cluster.created;
-  if (auto done = context.registry.put(entry); !done) return tl::unexpected(done.error());
+  if (auto done = context.registry.put(entry); !done) return std::unexpected(done.error());
   if (plan.is_new || !options.pg_bin_dir.empty() || options.monitoring) {
-    if (auto done = write_cluster_file(cluster); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = write_cluster_file(cluster); !done) return std::unexpected(as_failure(done.error()));
   }
-  if (auto done = write_node_files(cluster); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = write_node_files(cluster); !done) return std::unexpected(as_failure(done.error()));
   if (options.monitoring) tell_pooler(machine);
-  if (auto parted = part_tablespaces(context.progress, machine); !parted) return tl::unexpected(parted.error());
+  if (auto parted = part_tablespaces(context.progress, machine); !parted) return std::unexpected(parted.error());
   std::vector<std::string> first = {cluster.etcd.front().name, cluster.nodes.front().name};
   if (auto done = write_specs(cluster, plan.etcd_is_new ? first : machine.names()); !done) {
-    return tl::unexpected(as_failure(done.error()));
+    return std::unexpected(as_failure(done.error()));
   }
   return {};
 }
@@ -144,10 +144,10 @@ Outcome<void> run_supervisor(Progress& progress, const Machine& machine, const o
   // A supervisor of an older build cannot start a pooler: it starts the program that it is itself. What it watches goes
   // on, and the next one adopts it.
   if (machine.supervisor_is_another_program() && !machine.report(kPooler).id && cluster.pooler_port != 0) {
-    if (auto done = machine.stop_supervisor(); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = machine.stop_supervisor(); !done) return std::unexpected(as_failure(done.error()));
   }
   auto supervisor = machine.ensure_supervisor(identity);
-  if (!supervisor) return tl::unexpected(as_failure(supervisor.error()));
+  if (!supervisor) return std::unexpected(as_failure(supervisor.error()));
   return {};
 }
 
@@ -156,19 +156,19 @@ Done start_cluster(Context& context, const UpOptions& options, const UpPlan& pla
   Progress& progress = context.progress;
   const ClusterFile& cluster = plan.cluster;
   auto started = want_all(context, machine);
-  if (!started) return tl::unexpected(started.error());
+  if (!started) return std::unexpected(started.error());
   ProcessDeployment deployment(cluster, identity);
   Target& target = deployment.target();
   target.named_explicitly = several_known(context);
   bool had_supervisor = machine.supervisor().has_value();
-  if (auto done = run_supervisor(progress, machine, identity); !done) return tl::unexpected(done.error());
+  if (auto done = run_supervisor(progress, machine, identity); !done) return std::unexpected(done.error());
 
   auto patience = from_seconds(options.timeout_s);
   Waiting waiting(context, deployment, [&] { return never_starts(machine, target); }, context.loop.after(patience));
   if (!plan.is_new) waiting.look_now();
   if (!plan.is_new && started->empty() && had_supervisor && waiting.full().sight.healthy()) {
-    if (auto wrote = waiting.write(); !wrote) return tl::unexpected(wrote.error());
-    if (auto wrote = waiting.pooler(); !wrote) return tl::unexpected(wrote.error());
+    if (auto wrote = waiting.write(); !wrote) return std::unexpected(wrote.error());
+    if (auto wrote = waiting.pooler(); !wrote) return std::unexpected(wrote.error());
     progress.say(fmt::format("{} is already running and healthy; nothing was changed", cluster.name));
     options.on_ready(deployment, waiting.full());
     return Exit::done;
@@ -177,11 +177,11 @@ Done start_cluster(Context& context, const UpOptions& options, const UpPlan& pla
                                                   cluster.nodes.size(), cluster.pg_major, root)
                  : started->empty() ? fmt::format("{}: waiting until it is healthy", cluster.name)
                                     : fmt::format("{}: starting {}", cluster.name, join(*started, ", ")));
-  if (auto done = wait_ready(context, plan, machine, waiting); !done) return tl::unexpected(done.error());
+  if (auto done = wait_ready(context, plan, machine, waiting); !done) return std::unexpected(done.error());
   // Without `delay: 0`: there is data now, and a node that loses its own has to wait for the others.
-  if (auto done = write_patroni_files(cluster); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = write_patroni_files(cluster); !done) return std::unexpected(as_failure(done.error()));
   if (cluster.monitoring) {
-    if (auto done = start_monitoring(context, machine, target, waiting.full().sight); !done) return tl::unexpected(done.error());
+    if (auto done = start_monitoring(context, machine, target, waiting.full().sight); !done) return std::unexpected(done.error());
   }
   if (const auto advice = deployment.check_etcd_access()) progress.say(fmt::format("{}; to prevent this: {}", advice->text, advice->command));
   if (plan.is_new) progress.say(kNamesAreNoRoles);
@@ -193,20 +193,20 @@ Done start_cluster(Context& context, const UpOptions& options, const UpPlan& pla
 
 Done up_processes(Context& context, const UpOptions& options) {
   Progress& progress = context.progress;
-  if (auto good = check_options(options); !good) return tl::unexpected(good.error());
+  if (auto good = check_options(options); !good) return std::unexpected(good.error());
   auto root = find_root(context, options);
-  if (!root) return tl::unexpected(root.error());
+  if (!root) return std::unexpected(root.error());
   if (auto problem = problem_with_root(*root))
     return give_up(Exit::usage, fmt::format("{} {}", *root, *problem), "pgdba up --data-dir DIR");
   auto identity = os::choose_identity(*root);
-  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (!identity) return std::unexpected(as_failure(identity.error()));
 
   // Before anything is written: what refuses leaves no trace.
   if (progress.dry_run() || !os::exists(cluster_file_path(*root))) {
     os::ActAs act(*identity);
     auto plan = plan_up(context, options, *root, *identity);
-    if (!plan) return tl::unexpected(plan.error());
-    if (auto free = check_ports(Machine(plan->cluster)); !free) return tl::unexpected(free.error());
+    if (!plan) return std::unexpected(plan.error());
+    if (auto free = check_ports(Machine(plan->cluster)); !free) return std::unexpected(free.error());
     const ClusterFile& cluster = plan->cluster;
     if (progress.dry_run()) {
       progress.plan(fmt::format(
@@ -219,19 +219,19 @@ Done up_processes(Context& context, const UpOptions& options) {
     }
   }
 
-  if (auto done = prepare_root(*root, *identity); !done) return tl::unexpected(done.error());
+  if (auto done = prepare_root(*root, *identity); !done) return std::unexpected(done.error());
   os::ActAs act(*identity);
   auto lock = lock_cluster(context.progress, *root, 60s);
-  if (!lock) return tl::unexpected(lock.error());
+  if (!lock) return std::unexpected(lock.error());
   auto plan = plan_up(context, options, *root, *identity);
-  if (!plan) return tl::unexpected(plan.error());
+  if (!plan) return std::unexpected(plan.error());
   const ClusterFile& cluster = plan->cluster;
   Machine machine(cluster);
-  if (auto free = check_ports(machine); !free) return tl::unexpected(free.error());
+  if (auto free = check_ports(machine); !free) return std::unexpected(free.error());
 
   if (const std::string warning = unknown_pg_version_warning(cluster.pg_major); !warning.empty()) progress.warn(warning);
-  if (auto done = write_cluster(context, options, *plan, machine, *root); !done) return tl::unexpected(done.error());
-  if (auto done = prepare_secure_etcd(context, options, *plan, *identity); !done) return tl::unexpected(done.error());
+  if (auto done = write_cluster(context, options, *plan, machine, *root); !done) return std::unexpected(done.error());
+  if (auto done = prepare_secure_etcd(context, options, *plan, *identity); !done) return std::unexpected(done.error());
   return start_cluster(context, options, *plan, Machine(plan->cluster), *root, *identity);
 }
 

@@ -22,7 +22,7 @@ constexpr Duration kPrometheusStarts = 20s;
 // With the rights to read statistics, and no others. The server never sees its password.
 Result<std::string> role_sql(const ClusterFile& cluster) {
   auto secret = ensure_monitor_secret(cluster);
-  if (!secret) return tl::unexpected(secret.error());
+  if (!secret) return std::unexpected(secret.error());
   auto verifier = net::scram_verifier(*secret, kMonitorUser);
   if (!verifier) return verifier;
   return fmt::format(
@@ -38,7 +38,7 @@ Result<std::string> role_sql(const ClusterFile& cluster) {
 Outcome<void> plan_monitoring(const Context& context, ClusterFile& cluster) {
   if (cluster.monitoring) return {};
   if (auto chosen = choose_monitoring(cluster, registered_ports(context.registry), os::port_is_free); !chosen)
-    return tl::unexpected(as_failure(chosen.error()));
+    return std::unexpected(as_failure(chosen.error()));
   return {};
 }
 
@@ -56,10 +56,10 @@ Outcome<void> start_monitoring(Context& context, const Machine& machine, const T
   backup::Runner runner(context.loop, os::current_identity());
   const auto role = role_sql(cluster).and_then([&](const std::string& sql) -> Result<void> {
     if (status.standby_cluster()) return {};  // its roles are replicated
-    return runner.ask(superuser_at(cluster, leader->pg_port), sql, 10s).map([](const net::Rows&) {});
+    return runner.ask(superuser_at(cluster, leader->pg_port), sql, 10s).transform([](const net::Rows&) {});
   });
   const auto made = role.and_then([&] { return write_monitoring_specs(cluster); });
-  if (!made) return tl::unexpected(as_failure(made.error()));
+  if (!made) return std::unexpected(as_failure(made.error()));
   const uint16_t port = cluster.monitoring->prometheus_port;
   for (const Wait wait(context.loop.after(kPrometheusStarts), 20ms); os::port_is_free(port);) {
     if (wait.more()) continue;

@@ -27,11 +27,11 @@ Outcome<ClusterFile> plan_new(const Context& context, const UpOptions& options, 
   int offset = options.port_offset.value_or(0);
   ClusterFile plan = plan_cluster(options.name, root, nodes, offset);
   auto programs = find_postgres(options.pg_bin_dir);
-  if (!programs) return tl::unexpected(as_failure(programs.error()));
-  if (auto known = check_known_pg_version(programs->major); !known) return tl::unexpected(as_failure(known.error()));
+  if (!programs) return std::unexpected(as_failure(programs.error()));
+  if (auto known = check_known_pg_version(programs->major); !known) return std::unexpected(as_failure(known.error()));
   auto etcd = find_etcd();
-  if (!etcd) return tl::unexpected(as_failure(etcd.error()));
-  if (auto supported = check_etcd_is_supported(*etcd); !supported) return tl::unexpected(as_failure(supported.error()));
+  if (!etcd) return std::unexpected(as_failure(etcd.error()));
+  if (auto supported = check_etcd_is_supported(*etcd); !supported) return std::unexpected(as_failure(supported.error()));
   plan.bin_dir = programs->bin_dir;
   plan.pg_major = programs->major;
   plan.etcd_program = *etcd;
@@ -42,9 +42,9 @@ Outcome<ClusterFile> plan_new(const Context& context, const UpOptions& options, 
   plan.socket_root = choose_socket_root(root, plan.nodes, identity.uid);
   plan.created = context.loop.wall_now();
   auto random = generate_secret();  // not secret here: only another one each time
-  if (!random) return tl::unexpected(as_failure(random.error()));
+  if (!random) return std::unexpected(as_failure(random.error()));
   plan.token = fmt::format("{}-{}", options.name, random->reveal().substr(0, 8));
-  if (auto done = choose_etcd_ports(plan, registered_ports(context.registry)); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = choose_etcd_ports(plan, registered_ports(context.registry)); !done) return std::unexpected(as_failure(done.error()));
   return plan;
 }
 
@@ -82,7 +82,7 @@ bool folder_is_free(const std::string& root) {
 
 Outcome<std::string> find_root(const Context& context, const UpOptions& options) {
   auto known = context.registry.read();
-  if (!known) return tl::unexpected(known.error());
+  if (!known) return std::unexpected(known.error());
   auto entry = std::ranges::find(*known, options.name, &Registered::name);
   if (entry != known->end() && !entry->managed) {
     return give_up(Exit::refused, fmt::format("{} is the name of an external cluster", options.name),
@@ -112,7 +112,7 @@ Outcome<std::string> find_root(const Context& context, const UpOptions& options)
 
 Outcome<void> prepare_root(const std::string& root, const os::Identity& identity) {
   if (!identity.dropped) {
-    if (auto done = os::make_private_folder(root); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = os::make_private_folder(root); !done) return std::unexpected(as_failure(done.error()));
     return {};
   }
   if (!os::exists(root)) {
@@ -121,16 +121,16 @@ Outcome<void> prepare_root(const std::string& root, const os::Identity& identity
     mode_t old = ::umask(022);
     auto made = os::make_private_folder(before);
     ::umask(old);
-    if (!made) return tl::unexpected(as_failure(made.error()));
+    if (!made) return std::unexpected(as_failure(made.error()));
     bool given = ::lchown(before.c_str(), identity.uid, identity.gid) == 0 && ::rename(before.c_str(), root.c_str()) == 0;
     Error problem = os::errno_error("cannot create " + root);
     if (!given) ::rmdir(before.c_str());
-    if (!given && !os::exists(root)) return tl::unexpected(as_failure(problem));
+    if (!given && !os::exists(root)) return std::unexpected(as_failure(problem));
   }
   os::ActAs act(identity);
   struct stat info {};
   if (::eaccess(root.c_str(), R_OK | W_OK | X_OK) != 0 || ::stat(root.c_str(), &info) != 0)
-    return tl::unexpected(closed_to(identity, root));
+    return std::unexpected(closed_to(identity, root));
   if (info.st_uid != identity.uid) {
     // An empty folder that the caller made for this is fine; anything else is somebody's.
     return give_up(Exit::refused,
@@ -184,17 +184,17 @@ Outcome<void> check_ports(const Machine& machine) {
 Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const std::string& root,
                         const os::Identity& identity, bool assume_empty) {
   auto found = read_cluster_file(root);
-  if (!found && found.error().code == Errc::denied && identity.dropped) return tl::unexpected(closed_to(identity, root));
-  if (!found && found.error().code != Errc::not_found) return tl::unexpected(as_failure(found.error()));
+  if (!found && found.error().code == Errc::denied && identity.dropped) return std::unexpected(closed_to(identity, root));
+  if (!found && found.error().code != Errc::not_found) return std::unexpected(as_failure(found.error()));
   if (!found) {
     if (!assume_empty && !folder_is_free(root)) {
       return give_up(Exit::refused, fmt::format("{} is not empty and does not contain a pgdba cluster", root),
                      "pgdba up --data-dir DIR   with an empty or new directory");
     }
     auto made = plan_new(context, options, root, identity);
-    if (!made) return tl::unexpected(made.error());
+    if (!made) return std::unexpected(made.error());
     if (options.monitoring) {
-      if (auto good = plan_monitoring(context, *made); !good) return tl::unexpected(good.error());
+      if (auto good = plan_monitoring(context, *made); !good) return std::unexpected(good.error());
     }
     return UpPlan{std::move(*made), true, true};
   }
@@ -202,10 +202,10 @@ Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const 
     return give_up(Exit::refused, fmt::format("{} holds cluster {}, not {}", root, found->name, options.name),
                    fmt::format("pgdba up --name {} --data-dir {}", found->name, root));
   }
-  if (auto same = check_same(*found, options); !same) return tl::unexpected(same.error());
+  if (auto same = check_same(*found, options); !same) return std::unexpected(same.error());
   if (!options.pg_bin_dir.empty()) {
     auto programs = find_postgres(options.pg_bin_dir);
-    if (!programs) return tl::unexpected(as_failure(programs.error()));
+    if (!programs) return std::unexpected(as_failure(programs.error()));
     if (programs->major != found->pg_major) {
       return give_up(
           Exit::refused,
@@ -215,7 +215,7 @@ Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const 
     found->bin_dir = programs->bin_dir;
   }
   if (options.monitoring) {
-    if (auto good = plan_monitoring(context, *found); !good) return tl::unexpected(good.error());
+    if (auto good = plan_monitoring(context, *found); !good) return std::unexpected(good.error());
   }
   const bool never_ran = std::ranges::none_of(found->etcd, [&](const auto& member) { return os::exists(found->etcd_data(member.name)); });
   return UpPlan{std::move(*found), false, never_ran};

@@ -32,7 +32,7 @@ Outcome<void> part_tablespaces(const Progress& progress, const Machine& machine)
                     cluster.name, where));
     return {};
   }
-  if (auto done = order_own_tablespaces(cluster, shared); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = order_own_tablespaces(cluster, shared); !done) return std::unexpected(as_failure(done.error()));
   progress.say(fmt::format(
       "tablespaces in {} were shared by all nodes: {} keeps them, {} {} cloned again with directories of {} own", where,
       shared.keeper, join(shared.others, " and "), shared.others.size() == 1 ? "is" : "are",

@@ -70,7 +70,7 @@ Outcome<NodeFile> find_node(const NodeOptions& options) {
                    "the same command with --cluster " + known.front());
   }
   auto found = read_node_file(options.cluster.empty() ? known.front() : options.cluster);
-  if (!found) return tl::unexpected(as_failure(found.error(), "pgdba node list"));
+  if (!found) return std::unexpected(as_failure(found.error(), "pgdba node list"));
   return *found;
 }
 
@@ -132,7 +132,7 @@ bool membership_changing(const NodeFile& node) {
   return half_made(node) || os::exists(previous_address_file(node));
 }
 
-tl::unexpected<Failure> removed_from_cluster(const NodeFile& node) {
+std::unexpected<Failure> removed_from_cluster(const NodeFile& node) {
   return give_up(Exit::failed,
                  fmt::format("{} was removed from {} and has to join again", node.self.name, node.cluster),
                  "sudo pgdba node reset --cluster " + node.cluster);
@@ -157,12 +157,12 @@ Outcome<NodeFile> plan_node(const NodeOptions& options, const std::string& clust
     return give_up(Exit::usage, fmt::format("the name of this server, {}, {}", node.self.name, *problem),
                    "the same command with --name db1");
   const auto address = choose_address(options.address);
-  if (!address) return tl::unexpected(address.error());
+  if (!address) return std::unexpected(address.error());
   node.self.address = *address;
   node.self.role = parse_role(options.role).value_or(Role::data);
   if (node.self.role == Role::witness) {
     const auto program = find_etcd();
-    if (!program) return tl::unexpected(as_failure(program.error()));
+    if (!program) return std::unexpected(as_failure(program.error()));
     node.etcd_program = *program;
   }
   if (!node.self.has_data()) return node;
@@ -176,14 +176,14 @@ Outcome<NodeFile> plan_node(const NodeOptions& options, const std::string& clust
     if (bin_dir.empty()) bin_dir = bin_dir_of_major(*major);
   }
   auto postgres = find_postgres(bin_dir);
-  if (!postgres) return tl::unexpected(as_failure(postgres.error()));
+  if (!postgres) return std::unexpected(as_failure(postgres.error()));
   if (major && postgres->major != *major)
     return give_up(Exit::usage,
                    fmt::format("{} has PostgreSQL {}, but the data directory is from version {}", postgres->bin_dir,
                                postgres->major, *major),
                    "the same command with --pg-bin-dir");
   auto etcd = find_etcd();
-  if (!etcd) return tl::unexpected(as_failure(etcd.error()));
+  if (!etcd) return std::unexpected(as_failure(etcd.error()));
   node.bin_dir = postgres->bin_dir;
   node.pg_major = postgres->major;
   node.etcd_program = *etcd;
@@ -233,7 +233,7 @@ Result<std::string> read_dynamic_config(Context& context, const NodeFile& node) 
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
   const auto response = rest.call({.url = https(node.self.address, kRestPort) + "/config", .login = true}, 5s);
-  if (!response) return tl::unexpected(response.error());
+  if (!response) return std::unexpected(response.error());
   if (response->status != 200) return fail(Errc::unavailable, client::message_of(*response));
   return response->body;
 }
@@ -245,7 +245,7 @@ Outcome<void> patch_dynamic_config(Context& context, const NodeFile& node, const
   const client::Call call{https(address, kRestPort) + "/config", "PATCH", wire::format_json_value(patch)};
   return wait_until(node, deadline, what, [&]() -> Result<void> {
     const auto response = rest.call(call, 5s);
-    if (!response) return tl::unexpected(response.error());
+    if (!response) return std::unexpected(response.error());
     if (response->status != 200) return fail(Errc::unavailable, client::message_of(*response));
     return {};
   });
@@ -253,7 +253,7 @@ Outcome<void> patch_dynamic_config(Context& context, const NodeFile& node, const
 
 Outcome<void> enlist_self(Context& context, const NodeFile& node, BootTime deadline) {
   auto store = open_store(context.loop, node);
-  if (!store) return tl::unexpected(as_failure(store.error()));
+  if (!store) return std::unexpected(as_failure(store.error()));
   return wait_until(node, deadline, "etcd", [&] {
     const BootTime soon = context.loop.after(2s);
     return net::run_blocking(context.loop, put_server(**store, node.cluster, node.self, soon), soon + 100ms);
@@ -277,7 +277,7 @@ Outcome<void> wait_write(Context& context, const NodeFile& as_known, BootTime de
       return fail(Errc::unavailable, status.problems.empty() ? "no primary yet" : join(status.problems, "; "));
     }
     const auto secrets = ensure_secrets(node);  // the keeper may have fetched rotated passwords
-    if (!secrets) return tl::unexpected(secrets.error());
+    if (!secrets) return std::unexpected(secrets.error());
     if (auto set =
             ensure_pooler_login(context.loop, superuser_at(node, leader->address, kPostgresPort), secrets->pooler, 3s);
         !set)
@@ -293,11 +293,11 @@ Outcome<void> wait_write(Context& context, const NodeFile& as_known, BootTime de
 
 Outcome<std::string> join_line(const Context& context, const NodeFile& node, int servers, Role role) {
   auto lock = os::FileLock::take(node.tokens() + ".lock", 5s);
-  if (!lock) return tl::unexpected(as_failure(lock.error()));
+  if (!lock) return std::unexpected(as_failure(lock.error()));
   std::vector<IssuedToken> tokens;
   if (auto text = os::read_file(node.tokens())) {
     auto read = parse_issued(*text);
-    if (!read) return tl::unexpected(as_failure(read.error()));
+    if (!read) return std::unexpected(as_failure(read.error()));
     tokens = std::move(*read);
   }
   // Expired tokens are kept for a day, so that a late request gets a specific error.
@@ -305,14 +305,14 @@ Outcome<std::string> join_line(const Context& context, const NodeFile& node, int
   std::erase_if(tokens, [&](const IssuedToken& token) { return token.ends + std::chrono::hours(24) < now; });
   auto secret = generate_secret();
   auto certificate = os::read_file(node.authority_certificate());
-  if (!secret) return tl::unexpected(as_failure(secret.error()));
-  if (!certificate) return tl::unexpected(as_failure(certificate.error()));
+  if (!secret) return std::unexpected(as_failure(secret.error()));
+  if (!certificate) return std::unexpected(as_failure(certificate.error()));
   auto print = net::fingerprint(*certificate);
-  if (!print) return tl::unexpected(as_failure(print.error()));
+  if (!print) return std::unexpected(as_failure(print.error()));
   const WallTime ends = std::chrono::floor<std::chrono::seconds>(now + kTokenLives);
   tokens.push_back({token_hash(*secret, role), ends, servers, {}});
   if (auto done = os::write_atomic(node.tokens(), format_issued(tokens)); !done)
-    return tl::unexpected(as_failure(done.error()));
+    return std::unexpected(as_failure(done.error()));
   const std::string flag = role == Role::data ? "" : fmt::format("--role {} ", role_name(role));
   const std::string command = role == Role::site ? "create --standby-of " : "join " + flag;
   return "sudo pgdba node " + command + format_token({node.cluster, node.self.address, ends, *print, *secret});

@@ -35,7 +35,7 @@ Outcome<void> check_own_address(const NodeFile& node);
 std::string previous_address_file(const NodeFile& node);
 // `create`, `join` or `set-address` has not finished, so etcd and the local files may disagree.
 bool membership_changing(const NodeFile& node);
-tl::unexpected<Failure> removed_from_cluster(const NodeFile& node);
+std::unexpected<Failure> removed_from_cluster(const NodeFile& node);
 
 // Restores missing directories and generated files, and returns the cluster's user.
 Outcome<os::Identity> prepare_server(const Context& context, const NodeFile& node);

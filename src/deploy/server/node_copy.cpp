@@ -67,7 +67,7 @@ Outcome<void> refuse_copy(net::Loop& loop, const NodeFile& node) {
 Outcome<void> refuse_registered_copy(Context& context, const NodeFile& node, Duration timeout) {
   if (has_address(node.self.address) || !node.self.has_data()) return {};
   const auto store = open_store(context.loop, node);
-  if (!store) return tl::unexpected(as_failure(store.error()));
+  if (!store) return std::unexpected(as_failure(store.error()));
   const std::string key = wire::key_prefix("service", node.cluster) + wire::keys::member(node.self.name);
   bool registered = false;
   for (const Wait wait(context.loop.after(timeout), 250ms);;) {

@@ -83,7 +83,7 @@ std::string format_node_file(const NodeFile& node) {
 
 Result<NodeFile> parse_node_file(std::string_view text, const std::string& path) {
   auto value = wire::parse_json_value(text);
-  if (!value) return tl::unexpected(std::move(value.error()).context(path));
+  if (!value) return std::unexpected(std::move(value.error()).context(path));
   if (value->integer("format", 1) > kNodeFileFormat) {
     return fail(Errc::invalid,
                 fmt::format("{} has format {}, and this pgdba supports format {}: use the newer pgdba that wrote it",
@@ -107,7 +107,7 @@ Result<NodeFile> parse_node_file(std::string_view text, const std::string& path)
 Result<NodeFile> read_node_file(const std::string& cluster) {
   const std::string path = fmt::format("{}/{}/node.json", kSettingsRoot, cluster);
   auto text = os::read_file(path);
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   return parse_node_file(*text, path);
 }
 
@@ -136,7 +136,7 @@ std::string format_server(const Server& server) {
 
 Result<Server> parse_server(std::string_view text) {
   auto value = wire::parse_json_value(text);
-  if (!value) return tl::unexpected(value.error());
+  if (!value) return std::unexpected(value.error());
   return server_of(*value);
 }
 

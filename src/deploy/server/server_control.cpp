@@ -63,13 +63,13 @@ class ServerServices : public ServiceControl {
     const std::string logs = fmt::format("sudo pgdba logs{} {}", deployment_.target().flag(), name);
     const Wait wait(os::boot_now() + timeout_ + (start ? kStableRun : Duration()), 50ms);
     if (earlier_pid == 0) {
-      if (auto done = request(verb, name); !done) return tl::unexpected(as_failure(done.error(), logs));
+      if (auto done = request(verb, name); !done) return std::unexpected(as_failure(done.error(), logs));
     }
     int64_t last_pid = 0;
     BootTime changed_at;
     for (int exits = 0;;) {
       const auto pid = main_pid(name);
-      if (!pid) return tl::unexpected(as_failure(pid.error(), logs));
+      if (!pid) return std::unexpected(as_failure(pid.error(), logs));
       if (*pid != last_pid) {
         if (last_pid != 0) ++exits;
         last_pid = *pid;
@@ -90,7 +90,7 @@ class ServerServices : public ServiceControl {
       return Supervised(node_.supervised()).running(deployment_.service_of(name)).value_or(os::ProcessId()).pid;
     const auto output = run_for_output(
         {"systemctl", "show", "--property=MainPID", "--value", deployment_.unit_of(name)}, kQuickProgram);
-    if (!output) return tl::unexpected(output.error());
+    if (!output) return std::unexpected(output.error());
     if (const auto pid = parse_int(trim(*output))) return *pid;
     return fail(Errc::invalid, "unexpected output of systemctl: " + *output);
   }
@@ -99,7 +99,7 @@ class ServerServices : public ServiceControl {
   Result<void> request(Verb verb, const std::string& name) const {
     if (has_systemd())
       return run_for_output({"systemctl", infinitive(verb), "--no-block", deployment_.unit_of(name)})
-          .map([](const std::string&) {});
+          .transform([](const std::string&) {});
     const std::vector<std::string> service = {deployment_.service_of(name)};
     return verb == Verb::start ? start_services(node_, service, owner_)
                                : stop_services(node_, service, owner_, timeout_);
@@ -144,7 +144,7 @@ Outcome<std::unique_ptr<ServiceControl>> ServerDeployment::control(Context& cont
   if (::getuid() != 0)
     return give_up(Exit::refused, "only root can manage the services of this server", "the same command with sudo");
   const auto user = owner();
-  if (!user) return tl::unexpected(user.error());
+  if (!user) return std::unexpected(user.error());
   return std::make_unique<ServerServices>(context, *this, node_, *user, verb, from_seconds(timeout_s));
 }
 

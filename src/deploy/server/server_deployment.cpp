@@ -14,7 +14,7 @@
 namespace pgdba::deploy {
 
 Outcome<os::Identity> ServerDeployment::owner() const {
-  return os::choose_identity(node_.state()).map_error([](const Error& error) { return as_failure(error); });
+  return os::choose_identity(node_.state()).transform_error([](const Error& error) { return as_failure(error); });
 }
 
 void ServerDeployment::check_etcd(Context& context, FullSight& full, Duration timeout) const {
@@ -103,8 +103,8 @@ Outcome<void> ServerDeployment::check_not_a_copy(net::Loop& loop) const {
 }
 
 Outcome<PsqlLaunch> ServerDeployment::psql(Context& context) const {
-  if (auto own = check_not_a_copy(context.loop); !own) return tl::unexpected(own.error());
-  return connections().map([&](const Connections& found) { return PsqlLaunch{found, node_.bin_dir, node_.pg_major}; });
+  if (auto own = check_not_a_copy(context.loop); !own) return std::unexpected(own.error());
+  return connections().transform([&](const Connections& found) { return PsqlLaunch{found, node_.bin_dir, node_.pg_major}; });
 }
 
 ConnectionInfo ServerDeployment::member_connection(const Sight& status, size_t index) const {
@@ -129,7 +129,7 @@ Outcome<PasswordStore> ServerDeployment::password_store() const {
       return fail(Errc::denied, fmt::format("a pooler host stores only the password of {}", kPoolerUser));
     return write_secrets(node_, secrets).and_then([&] { return write_settings(node_, secrets, false); });
   };
-  return owner().map([&](const os::Identity& user) {
+  return owner().transform([&](const os::Identity& user) {
     return PasswordStore{user, node_.self.name, [this] { return ensure_secrets(node_); }, write};
   });
 }

@@ -43,13 +43,13 @@ Result<void> run_journalctl(const SourcesByUnit& sources, const std::vector<std:
   spec.own_group = false;
   spec.parent_death_signal = SIGTERM;
   auto plan = net::plan_spawn(spec);
-  if (!plan) return tl::unexpected(plan.error());
+  if (!plan) return std::unexpected(plan.error());
   int ends[2];
-  if (::pipe2(ends, O_CLOEXEC) != 0) return tl::unexpected(os::errno_error("pipe"));
+  if (::pipe2(ends, O_CLOEXEC) != 0) return std::unexpected(os::errno_error("pipe"));
   const os::Fd output(ends[0]);
   plan->out = os::Fd(ends[1]);
   const auto child = os::spawn(std::move(*plan));
-  if (!child) return tl::unexpected(child.error());
+  if (!child) return std::unexpected(child.error());
 
   std::string pending, message;
   char buffer[16384];
@@ -63,7 +63,7 @@ Result<void> run_journalctl(const SourcesByUnit& sources, const std::vector<std:
     }
   }
   const auto status = net::reap_child(child->pid, os::boot_now() + 30s);
-  if (!status) return tl::unexpected(status.error());
+  if (!status) return std::unexpected(status.error());
   if (!status->success()) return fail(Errc::invalid, fmt::format("journalctl {}: {}", status->describe(), message));
   return {};
 }
@@ -95,7 +95,7 @@ Outcome<std::vector<std::string>> ServerDeployment::log_sources(const std::vecto
   if (!has_systemd()) all.emplace_back(Supervised::supervisor);
   for (const std::string& name : wanted) {
     const auto source = resolve_service(name, "logs");
-    if (!source) return tl::unexpected(source.error());
+    if (!source) return std::unexpected(source.error());
     if (std::ranges::count(all, *source) == 0)
       return give_up(Exit::usage, "no log for " + name, "one of: " + join(all, ", "));
     out.push_back(*source);
@@ -109,12 +109,12 @@ Outcome<void> ServerDeployment::read_logs(const LogsOptions& options, const LogS
   if (has_systemd()) {
     SourcesByUnit sources;
     for (const std::string& source : options.sources) sources[unit_of(source)] = source;
-    return stream_journal(sources, options, sink).map_error([&](const Error& error) {
+    return stream_journal(sources, options, sink).transform_error([&](const Error& error) {
       return as_failure(error, how_to_see_logs(node_));
     });
   }
   const auto user = owner();
-  if (!user) return tl::unexpected(user.error());
+  if (!user) return std::unexpected(user.error());
   const os::ActAs act(*user);
   const auto paths = [&](const std::string& source) {
     const std::string path = node_.in_state("log/") + service_of(source) + ".log";

@@ -15,7 +15,7 @@ class ServerPasswordHosts final : public PasswordHosts {
 
   Result<std::vector<PasswordHost>> survey() override {
     const auto steps = call_keeper(wire::JsonValue());
-    if (!steps) return tl::unexpected(steps.error());
+    if (!steps) return std::unexpected(steps.error());
     node_ = read_node_file(node_.cluster).value_or(node_);
     std::vector<Server> servers = node_.servers;
     servers.insert(servers.end(), node_.poolers.begin(), node_.poolers.end());
@@ -31,13 +31,13 @@ class ServerPasswordHosts final : public PasswordHosts {
   Result<void> publish(const wire::PasswordRotation& rotation, const std::string& previous_step) override {
     wire::JsonValue message;
     message.set("publish", wire::rotation_to_json(rotation)).set("previous", previous_step);
-    return call_keeper(message).map([](const wire::JsonValue&) {});
+    return call_keeper(message).transform([](const wire::JsonValue&) {});
   }
 
  private:
   Result<wire::JsonValue> call_keeper(const wire::JsonValue& message) {
     return net::run_blocking(loop_, client_.call(node_.self.address, message, 10s), loop_.after(11s))
-        .map_error([&](Error error) { return std::move(error).context("the keeper of " + node_.self.name); });
+        .transform_error([&](Error error) { return std::move(error).context("the keeper of " + node_.self.name); });
   }
 
   Task<void> probe(const Server& server, const wire::JsonValue& steps, PasswordHost& host) {

@@ -13,7 +13,7 @@ Task<Result<void>> change(dcs::Store& store, dcs::Op op, BootTime deadline) {
   dcs::Txn txn;
   txn.then_ops.push_back(std::move(op));
   auto done = co_await store.txn(std::move(txn), deadline);
-  if (!done) co_return tl::unexpected(done.error());
+  if (!done) co_return std::unexpected(done.error());
   co_return Result<void>{};
 }
 
@@ -49,7 +49,7 @@ Result<std::vector<Server>> parse_servers(const dcs::Range& range) {
   std::vector<Server> out;
   for (const auto& entry : range.kvs) {
     auto server = parse_server(entry.value);
-    if (!server) return tl::unexpected(std::move(server.error()).context(entry.key));
+    if (!server) return std::unexpected(std::move(server.error()).context(entry.key));
     out.push_back(std::move(*server));
   }
   return out;
@@ -70,7 +70,7 @@ Task<Result<void>> put_servers(dcs::Store& store, std::string cluster, std::vect
   for (const Server& server : servers)
     txn.then_ops.push_back(dcs::Op::put(servers_prefix(cluster) + server.name, format_server(server)));
   auto done = co_await store.txn(std::move(txn), deadline);
-  if (!done) co_return tl::unexpected(done.error());
+  if (!done) co_return std::unexpected(done.error());
   co_return Result<void>{};
 }
 

@@ -71,7 +71,7 @@ int open_child_pidfd(pid_t pid) {
 Result<os::ProcessId> spawn(const Supervised& files, const Spec& spec) {
   os::Identity identity = os::current_identity();
   pid_t pid = ::fork();
-  if (pid < 0) return tl::unexpected(os::errno_error("fork"));
+  if (pid < 0) return std::unexpected(os::errno_error("fork"));
   if (pid == 0) {
     ::setsid();
     become(spec, identity, &files);
@@ -82,7 +82,7 @@ Result<os::ProcessId> spawn(const Supervised& files, const Spec& spec) {
 
 Result<void> spawn_detached(const Spec& spec, const os::Identity& identity) {
   pid_t pid = ::fork();
-  if (pid < 0) return tl::unexpected(os::errno_error("fork"));
+  if (pid < 0) return std::unexpected(os::errno_error("fork"));
   if (pid == 0) {
     ::setsid();
     pid_t inner = ::fork();
@@ -91,7 +91,7 @@ Result<void> spawn_detached(const Spec& spec, const os::Identity& identity) {
     become(spec, identity, nullptr);
   }
   auto status = net::reap_child(pid, os::boot_now() + 30s);
-  if (!status) return tl::unexpected(status.error());
+  if (!status) return std::unexpected(status.error());
   if (!status->success()) return fail(Errc::invalid, "fork failed");
   return {};
 }

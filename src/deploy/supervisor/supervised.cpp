@@ -14,7 +14,7 @@ namespace pgdba::deploy {
 
 Result<KeyValues> read_key_values(const std::string& path) {
   auto text = os::read_file(path);
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   KeyValues out;
   for (const std::string& line : split(*text, '\n')) {
     auto at = line.find('=');
@@ -48,7 +48,7 @@ Result<void> Supervised::write_spec(const Spec& spec) const {
 
 Result<Spec> Supervised::read_spec(const std::string& name) const {
   auto values = read_key_values(file(name, "spec"));
-  if (!values) return tl::unexpected(values.error());
+  if (!values) return std::unexpected(values.error());
   Spec spec;
   spec.name = name;
   for (const auto& [key, value] : *values) {
@@ -74,7 +74,7 @@ std::vector<std::string> Supervised::names() const {
 Result<void> Supervised::write_want(const std::string& name, Want want) const {
   std::string path = file(name, "want");
   if (want != Want::up) return write_key_values(path, {{"want", want == Want::killed ? "killed" : "stopped"}}, true);
-  if (::unlink(path.c_str()) != 0 && errno != ENOENT) return tl::unexpected(os::errno_error("cannot remove " + path));
+  if (::unlink(path.c_str()) != 0 && errno != ENOENT) return std::unexpected(os::errno_error("cannot remove " + path));
   return {};
 }
 

@@ -335,23 +335,23 @@ int64_t next_backoff_ms(int64_t last_ms, Duration lived) {
 Result<void> rotate_log(const std::string& path, int64_t limit) {
   os::Fd fd(::open(path.c_str(), O_RDWR | O_CLOEXEC | O_NOFOLLOW));
   if (!fd)
-    return errno == ENOENT ? Result<void>{} : Result<void>(tl::unexpected(os::errno_error("cannot open " + path)));
+    return errno == ENOENT ? Result<void>{} : Result<void>(std::unexpected(os::errno_error("cannot open " + path)));
   struct stat info {};
   if (::fstat(fd.get(), &info) != 0 || info.st_size <= limit) return {};
   // The writers hold the file open, so it is copied and emptied; they append, so they go on at its new end. What they
   // write between the copy and the cut is lost: log lines only, and far fewer than are thrown away on purpose.
   os::Fd copy(::open((path + ".1").c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600));
-  if (!copy) return tl::unexpected(os::errno_error("cannot create " + path + ".1"));
+  if (!copy) return std::unexpected(os::errno_error("cannot create " + path + ".1"));
   ::off_t offset = std::max<::off_t>(0, info.st_size - limit * 2);
   char buffer[65536];
   for (;;) {
     ssize_t n = ::pread(fd.get(), buffer, sizeof buffer, offset);
     if (n <= 0) break;
     if (::write(copy.get(), buffer, static_cast<size_t>(n)) != n)
-      return tl::unexpected(os::errno_error("cannot write " + path + ".1"));
+      return std::unexpected(os::errno_error("cannot write " + path + ".1"));
     offset += n;
   }
-  if (::ftruncate(fd.get(), 0) != 0) return tl::unexpected(os::errno_error("cannot truncate " + path));
+  if (::ftruncate(fd.get(), 0) != 0) return std::unexpected(os::errno_error("cannot truncate " + path));
   return {};
 }
 
@@ -367,7 +367,7 @@ Result<os::ProcessId> start_supervisor(const Supervised& supervised, const std::
   spec.folder = "/";
   spec.log = log;
   auto done = spawn_detached(spec, identity);
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   for (BootTime give_up = os::boot_now() + 5s; os::boot_now() < give_up;) {
     if (auto id = supervised.running(Supervised::supervisor)) return *id;
     timespec nap{0, 2000000};

@@ -54,7 +54,7 @@ std::string AppCommand::command(const char* verb, bool read_only) const {
 
 Outcome<void> AppCommand::connect() {
   auto begun = ClusterAction::begin(context_, options_.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   action_ = std::move(*begun);
   const Deployment& deployment = *action_->deployment;
   const Sight& status = action_->before;
@@ -63,14 +63,14 @@ Outcome<void> AppCommand::connect() {
     const deploy::ConnectionInfo member = deployment.member_connection(status, i);
     if (member.closed.empty()) connections_.members.push_back(member.target);
     if (status.leader != member.member) continue;
-    if (!member.closed.empty() && !known) return tl::unexpected(known.error());
+    if (!member.closed.empty() && !known) return std::unexpected(known.error());
     primary_ = member.target;
   }
   if (primary_.host.empty())
     return give_up(Exit::unreachable, "the cluster has no reachable leader", action_->status_command());
   if (known) connections_ = *known;
   net::forget_libpq_environment();
-  return session_.connect(primary_).map_error([&](Error error) {
+  return session_.connect(primary_).transform_error([&](Error error) {
     return as_failure(std::move(error).context("could not connect to the primary as a superuser"),
                       deployment.files().passfile.empty()
                           ? "the same command with a superuser in PGUSER, and PGPASSWORD or PGPASSFILE"
@@ -86,11 +86,11 @@ Outcome<void> AppCommand::load(bool lock) {
     auto locked = session_.execute(
         fmt::format("SELECT pg_advisory_lock(hashtext('pgdba app'), hashtext({}))", net::quote_literal(options_.name)));
     if (!locked)
-      return tl::unexpected(as_failure(std::move(locked.error()).context("could not lock the application"),
+      return std::unexpected(as_failure(std::move(locked.error()).context("could not lock the application"),
                                        "the same command, after other commands for it have finished"));
   }
   auto app = read_app(session_, options_.name);
-  if (!app) return tl::unexpected(as_failure(app.error(), action_->status_command()));
+  if (!app) return std::unexpected(as_failure(app.error(), action_->status_command()));
   app_ = std::move(*app);
   return {};
 }
@@ -151,10 +151,10 @@ Result<void> AppCommand::create_objects(const AppLogin& login) {
 
 Result<void> AppCommand::set_password(AppLogin& login) {
   auto password = deploy::generate_secret();
-  if (!password) return tl::unexpected(password.error());
+  if (!password) return std::unexpected(password.error());
   login.password = std::move(*password);
   const auto verifier = net::scram_verifier(login.password, login.role);
-  if (!verifier) return tl::unexpected(verifier.error());
+  if (!verifier) return std::unexpected(verifier.error());
   auto done = session_.execute(
       fmt::format("ALTER ROLE {} PASSWORD {}", net::quote_identifier(login.role), net::quote_literal(*verifier)));
   if (done) context_.progress.phase("set the password of " + login.role);
@@ -184,9 +184,9 @@ void AppCommand::verify(AppAccess& access) {
 }
 
 Outcome<AppAccess> AppCommand::create() {
-  if (auto ready = load(true).and_then([&] { return check_conflicts(); }); !ready) return tl::unexpected(ready.error());
+  if (auto ready = load(true).and_then([&] { return check_conflicts(); }); !ready) return std::unexpected(ready.error());
   const auto failure = [&](const Error& error) {
-    return tl::unexpected(as_failure(error, command("create", options_.read_only)));
+    return std::unexpected(as_failure(error, command("create", options_.read_only)));
   };
   AppAccess access{{login_of(false)}, primary_.sslrootcert, {}};
   if (options_.read_only || app_.reader == AppRoleState::complete) access.logins.push_back(login_of(true));
@@ -216,7 +216,7 @@ Outcome<AppAccess> AppCommand::create() {
 }
 
 Outcome<AppAccess> AppCommand::url(bool lock) {
-  if (auto ready = load(lock); !ready) return tl::unexpected(ready.error());
+  if (auto ready = load(lock); !ready) return std::unexpected(ready.error());
   if (app_.owner == AppRoleState::absent || app_.owner == AppRoleState::unrelated)
     return give_up(Exit::usage, fmt::format("application {} does not exist", app_.name), "pgdba app list");
   const AppLogin login = login_of(options_.read_only);
@@ -237,9 +237,9 @@ Outcome<AppAccess> AppCommand::rotate() {
   }
   const auto confirmed = context_.progress.confirm(
       fmt::format("The current password of {} will stop working immediately. Continue?", login.role));
-  if (!confirmed) return tl::unexpected(confirmed.error());
+  if (!confirmed) return std::unexpected(confirmed.error());
   if (auto done = set_password(login); !done)
-    return tl::unexpected(as_failure(
+    return std::unexpected(as_failure(
         std::move(done.error()).context("could not confirm the change, so the old password may no longer work"),
         command("rotate", options_.read_only)));
   verify(*access);
@@ -247,8 +247,8 @@ Outcome<AppAccess> AppCommand::rotate() {
 }
 
 Outcome<std::vector<AppState>> AppCommand::list() {
-  if (auto ready = connect(); !ready) return tl::unexpected(ready.error());
-  return read_apps(session_).map_error(
+  if (auto ready = connect(); !ready) return std::unexpected(ready.error());
+  return read_apps(session_).transform_error(
       [&](const Error& error) { return as_failure(error, action_->status_command()); });
 }
 

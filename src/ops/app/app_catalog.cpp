@@ -37,7 +37,7 @@ SELECT app, (SELECT comment FROM roles WHERE rolname = app) AS owner,
        EXISTS (SELECT FROM pg_database WHERE datname = app || '_ro') AS alias_is_taken
 FROM ({}) AS apps(app) ORDER BY app)",
       names));
-  if (!rows) return tl::unexpected(rows.error());
+  if (!rows) return std::unexpected(rows.error());
   std::vector<AppState> out;
   for (size_t i = 0; i < rows->size(); ++i) {
     out.push_back({std::string(rows->text(i, "app").value_or("")), app_role_state(rows->text(i, "owner"), false),
@@ -68,7 +68,7 @@ Outcome<void> check_app_name(const std::string& name) {
 }
 
 Result<AppState> read_app(deploy::AdminSession& session, const std::string& name) {
-  return query_apps(session, "SELECT " + net::quote_literal(name)).map([](const auto& apps) { return apps.front(); });
+  return query_apps(session, "SELECT " + net::quote_literal(name)).transform([](const auto& apps) { return apps.front(); });
 }
 
 Result<std::vector<AppState>> read_apps(deploy::AdminSession& session) {

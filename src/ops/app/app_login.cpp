@@ -20,7 +20,7 @@ Result<void> try_app_login(net::Loop& loop, net::PgTarget target, const std::str
             loop, connection.query("SELECT session_user AS role, pg_catalog.current_database() AS db", {}, deadline),
             deadline + 100ms);
       });
-  if (!rows) return tl::unexpected(rows.error());
+  if (!rows) return std::unexpected(rows.error());
   if (rows->text(0, "role") != login.role || rows->text(0, "db") != database)
     return fail(Errc::conflict,
                 fmt::format("the pooler's [databases] section maps {} to another database or role", database));

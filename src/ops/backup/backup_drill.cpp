@@ -33,9 +33,9 @@ Outcome<wire::JsonValue> drill_somewhere(const BackupSite& site, const wire::Jso
 
 Done backup_drill(Context& context, const BackupOptions& options) {
   const auto site = BackupSite::find_enabled(context, options.target);
-  if (!site) return tl::unexpected(site.error());
+  if (!site) return std::unexpected(site.error());
   if (auto primary = require_primary(*site->action, "run a restore test"); !primary)
-    return tl::unexpected(primary.error());
+    return std::unexpected(primary.error());
   context.progress.restart_clock();
   auto done = site->run_on_leader(job("flush"));
   if (done) done = drill_somewhere(*site, (*done)["xid"]);
@@ -54,7 +54,7 @@ Done backup_drill(Context& context, const BackupOptions& options) {
   if (!done && done.error().exit == Exit::failed && done.error().next.empty())
     done.error().next =
         fmt::format("pgdba backup{} --full   takes a backup that does not depend on older ones", site->flag());
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   context.progress.say(fmt::format("{} passed the restore test: {}, checked in {}", done->text("label"),
                                    human_bytes(static_cast<uint64_t>(done->integer("bytes"))),
                                    human_seconds(context.progress.elapsed_seconds())));

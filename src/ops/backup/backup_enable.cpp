@@ -54,7 +54,7 @@ Outcome<void> make_keys(const BackupOptions& options, const backup::Repository* 
   if (options.encrypt == false) keys.cipher = {};
   if (is_new && keys.cipher.empty() && options.encrypt.value_or(!resumes && plan.in_s3())) {
     auto cipher = earlier.empty() ? deploy::generate_secret() : earlier;
-    if (!cipher) return tl::unexpected(as_failure(cipher.error()));
+    if (!cipher) return std::unexpected(as_failure(cipher.error()));
     keys.cipher = std::move(*cipher);
     setup.new_key = true;
   }
@@ -64,7 +64,7 @@ Outcome<void> make_keys(const BackupOptions& options, const backup::Repository* 
   if (resumes && !same_key) plan.stanza.clear();  // a stanza has the key with which it was created
   setup.new_stanza = is_new;
   auto authority = net::make_authority("backups");
-  if (!authority) return tl::unexpected(as_failure(authority.error()));
+  if (!authority) return std::unexpected(as_failure(authority.error()));
   keys.authority_key = authority->key;
   keys.authority = authority->certificate;
   return {};
@@ -74,19 +74,19 @@ Outcome<Setup> plan_setup(Context& context, const BackupOptions& options, const 
   std::optional<backup::Repository> known;
   if (site.plan) {
     auto own = site.repository();
-    if (!own && is_unfinished(site)) return tl::unexpected(own.error());
+    if (!own && is_unfinished(site)) return std::unexpected(own.error());
     if (!own) context.progress.warn("could not read the current keys: " + own.error().text);
     known = own.value_or(backup::Repository{*site.plan, {}, {}});
   }
   auto named = name_repository(context.progress, options.place, site.action->deployment.get(), known);
-  if (!named) return tl::unexpected(named.error());
-  if (auto detected = site.detect_uri_style(*named); !detected) return tl::unexpected(detected.error());
+  if (!named) return std::unexpected(named.error());
+  if (auto detected = site.detect_uri_style(*named); !detected) return std::unexpected(detected.error());
   Setup out{std::move(*named), !options.place.stanza.empty()};
   const bool was_generated = site.config[wire::kBackupKey].boolean(kGeneratedKey);
   if (auto made = make_keys(options, is_unfinished(site) ? &*known : nullptr, was_generated, out); !made)
-    return tl::unexpected(made.error());
+    return std::unexpected(made.error());
   wire::BackupPlan& plan = out.repository.plan;
-  if (auto read = read_schedule(options, context.loop.wall_now(), plan); !read) return tl::unexpected(read.error());
+  if (auto read = read_schedule(options, context.loop.wall_now(), plan); !read) return std::unexpected(read.error());
   const bool closed = site.stanza_is_closed() && !out.takes_over && plan.stanza == site.plan->stanza;
   if (plan.stanza.empty() || closed) plan.stanza = backup::new_stanza(site.name());
   out.new_stanza = out.new_stanza || closed;
@@ -145,7 +145,7 @@ Outcome<void> check_setup(const BackupSite& site, const Setup& setup) {
 
 // Retention must not delete existing backups unless the operator requests it.
 Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& repository) {
-  auto catalog = site.run(site.any_member(), job("catalog", repository)).map(backup::catalog_of);
+  auto catalog = site.run(site.any_member(), job("catalog", repository)).transform(backup::catalog_of);
   if (!catalog) return give_up(Exit::refused, catalog.error().text, "pgdba backup list --repo " + repository.plan.repo);
   repository.plan.keep = std::max<int64_t>(
       repository.plan.keep, std::ranges::count(catalog->stanza.backups, "full", &backup::Backup::type) + 1);
@@ -156,7 +156,7 @@ Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& rep
 Outcome<void> check_shared_directory(const BackupSite& site, const std::string& directory) {
   if (auto made = site.action->deployment->create_repository(directory); !made) return made;
   wire::JsonValue mark = job("mark").set("folder", directory).set("word", backup::random_word());
-  if (auto put = site.run(site.any_member(), mark.set("step", "put")); !put) return tl::unexpected(put.error());
+  if (auto put = site.run(site.any_member(), mark.set("step", "put")); !put) return std::unexpected(put.error());
   auto seen = site.run_on_all(mark.set("step", "find"));
   (void)site.run(site.any_member(), mark.set("step", "remove"));
   return seen;
@@ -181,7 +181,7 @@ void report_key(const Progress& progress, const Setup& setup) {
 // The cluster may replace a lost one whose backups have not been restored yet.
 void warn_of_earlier_backups(const Progress& progress, const BackupSite& site, const Setup& setup) {
   const backup::Repository& repository = setup.repository;
-  const auto catalog = site.run(site.any_member(), job("catalog", repository)).map(backup::catalog_of);
+  const auto catalog = site.run(site.any_member(), job("catalog", repository)).transform(backup::catalog_of);
   if (!catalog) return progress.warn("could not check for earlier backups: " + catalog.error().text);
   if (catalog->earlier.empty()) return;
   progress.warn(
@@ -237,7 +237,7 @@ Outcome<void> begin_archiving(Progress& progress, const BackupSite& site, const 
   if (auto shared = plan.in_s3() ? Outcome<void>() : check_shared_directory(site, plan.repo); !shared) return shared;
   if (auto stored = setup.new_stanza ? store_unfinished_plan(site, setup) : Outcome<void>(); !stored) return stored;
   if (auto made = site.run(site.any_member(), job("create", setup.repository)); !made)
-    return tl::unexpected(made.error());
+    return std::unexpected(made.error());
   report_key(progress, setup);
   if (!setup.takes_over && (!site.plan || site.plan->repo != plan.repo || is_unfinished(site)))
     warn_of_earlier_backups(progress, site, setup);
@@ -267,13 +267,13 @@ Done restart_for_archiving(Context& context, const deploy::TargetOptions& target
 
 Done backup_enable(Context& context, const BackupOptions& options) {
   const auto site = BackupSite::find(context, options.target);
-  if (!site) return tl::unexpected(site.error());
-  if (auto primary = require_primary(*site->action, "enable backups"); !primary) return tl::unexpected(primary.error());
+  if (!site) return std::unexpected(site.error());
+  if (auto primary = require_primary(*site->action, "enable backups"); !primary) return std::unexpected(primary.error());
   auto setup = plan_setup(context, options, *site);
-  if (!setup) return tl::unexpected(setup.error());
+  if (!setup) return std::unexpected(setup.error());
   auto good = check_setup(*site, *setup);
   if (good && setup->takes_over) good = keep_what_is_there(*site, setup->repository);
-  if (!good) return tl::unexpected(good.error());
+  if (!good) return std::unexpected(good.error());
   wire::BackupPlan& plan = setup->repository.plan;
   plan.keep = options.keep.value_or(plan.keep);
   const std::string what =
@@ -288,7 +288,7 @@ Done backup_enable(Context& context, const BackupOptions& options) {
     good = context.progress.confirm(fmt::format("Archive {}? Pooler clients will wait briefly.", what));
   context.progress.restart_clock();
   if (good) good = begin_archiving(context.progress, *site, *setup);
-  if (!good) return tl::unexpected(good.error());
+  if (!good) return std::unexpected(good.error());
   if (setup->restarts) {
     if (auto restarted = restart_for_archiving(context, options.target); !restarted) return restarted;
   }
@@ -297,7 +297,7 @@ Done backup_enable(Context& context, const BackupOptions& options) {
 
 Done backup_disable(Context& context, const BackupOptions& options) {
   const auto site = BackupSite::find(context, options.target);
-  if (!site) return tl::unexpected(site.error());
+  if (!site) return std::unexpected(site.error());
   if (!site->plan || !site->plan->enabled) {
     context.progress.say(site->no_backups().text + "; nothing was changed");
     return Exit::done;
@@ -310,10 +310,10 @@ Done backup_disable(Context& context, const BackupOptions& options) {
   if (auto sure =
           context.progress.confirm(fmt::format("Stop {}? Later writes will not be recoverable from backups.", what));
       !sure)
-    return tl::unexpected(sure.error());
+    return std::unexpected(sure.error());
   context.progress.restart_clock();
   if (auto archived = archive_remaining_wal(context.progress, *site, options.force); !archived)
-    return tl::unexpected(archived.error());
+    return std::unexpected(archived.error());
   const wire::JsonValue& before = site->config["postgresql"]["parameters"];
   wire::JsonValue parameters = wire::JsonValue::object();
   // With an empty command, PostgreSQL would keep all WAL.
@@ -323,7 +323,7 @@ Done backup_disable(Context& context, const BackupOptions& options) {
   }
   auto set = site->patch_config(
       parameters_patch(std::move(parameters)).set(wire::kBackupKey, wire::JsonValue().set("enabled", false)));
-  if (!set) return tl::unexpected(set.error());
+  if (!set) return std::unexpected(set.error());
   context.progress.say(
       fmt::format("WAL archiving is stopped for {0}. Existing backups remain in {1}, and their keys on the members "
                   "until you enable another repository; "

@@ -9,11 +9,11 @@ namespace pgdba::ops {
 Done backup_now(Context& context, const BackupOptions& options) {
   Progress& progress = context.progress;
   const auto site = BackupSite::find_enabled(context, options.target);
-  if (!site) return tl::unexpected(site.error());
-  if (auto primary = require_primary(*site->action, "take a backup"); !primary) return tl::unexpected(primary.error());
+  if (!site) return std::unexpected(site.error());
+  if (auto primary = require_primary(*site->action, "take a backup"); !primary) return std::unexpected(primary.error());
   progress.restart_clock();
   const auto done = site->run_on_leader(job("backup").set("full", options.full));
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   const double seconds = progress.elapsed_seconds();
   const backup::Catalog catalog = backup::catalog_of(*done);
   if (catalog.stanza.backups.empty())

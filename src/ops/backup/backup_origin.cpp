@@ -27,7 +27,7 @@ Outcome<void> choose_reader(Origin& origin) {
   const auto reader = origin.deployment ? origin.deployment->backup_environment().reader : std::nullopt;
   auto identity =
       reader ? *reader : deploy::identity_at(origin.repository.plan.in_s3() ? "" : origin.repository.plan.repo);
-  return identity.map([&](const os::Identity& chosen) { origin.identity = chosen; });
+  return identity.transform([&](const os::Identity& chosen) { origin.identity = chosen; });
 }
 
 // 0: unknown.
@@ -42,7 +42,7 @@ Outcome<Origin> ask_here(Context& context, Origin origin) {
   wire::BackupPlan& plan = origin.repository.plan;
   if (!plan.in_s3() && !os::is_folder(plan.repo))
     return give_up(Exit::usage, plan.repo + " is not a directory", "ls -ld " + plan.repo);
-  if (auto chosen = choose_reader(origin); !chosen) return tl::unexpected(chosen.error());
+  if (auto chosen = choose_reader(origin); !chosen) return std::unexpected(chosen.error());
   const os::ActAs act(origin.identity);
   const backup::ScratchDirectory scratch("/tmp/pgdba-backup-" + backup::random_word());
   origin.repository.work = scratch.path;
@@ -70,13 +70,13 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
   // A member can list the backups for a caller that has no access to the keys.
   const bool keyless = !own && site.plan && plain && !flush;
   if (keyless) own = backup::Repository{*site.plan, {}, {}};
-  if (!own && place.repo.empty()) return tl::unexpected(own.error());
+  if (!own && place.repo.empty()) return std::unexpected(own.error());
   auto named =
       plain ? own : name_repository(progress, place, out.deployment.get(), own ? std::optional(*own) : std::nullopt);
-  if (!named) return tl::unexpected(named.error());
+  if (!named) return std::unexpected(named.error());
   out.repository = std::move(*named);
   if (auto style = plain ? Outcome<void>() : site.detect_uri_style(out.repository); !style)
-    return tl::unexpected(style.error());
+    return std::unexpected(style.error());
   const bool its_own =
       own && own->plan.repo == out.repository.plan.repo && own->plan.stanza == out.repository.plan.stanza;
   out.grows =
@@ -94,14 +94,14 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
         "pgdba backup list{}   without PGDBA_BACKUP_KEY; to read the backups of an earlier cluster, pass one of the "
         "other stanzas to --stanza",
         site.flag());
-  if (!catalog) return tl::unexpected(catalog.error());
+  if (!catalog) return std::unexpected(catalog.error());
   out.catalog = backup::catalog_of(*catalog);
   // The leader is asked after the archive, so that a failover in between cannot make a new timeline look foreign.
   if (its_own && !site.stanza_is_closed() && leader_timeline(site.action->before) < out.catalog.archive.timeline) {
     const uint32_t timeline = leader_timeline(site.action->look_again(2s));
     if (timeline != 0 && timeline < out.catalog.archive.timeline) {
       catalog = site.run(site.any_member(), listing.set("timeline", int64_t{timeline}));
-      if (!catalog) return tl::unexpected(catalog.error());
+      if (!catalog) return std::unexpected(catalog.error());
       out.catalog = backup::catalog_of(*catalog);
       out.timeline = timeline;
     }
@@ -117,7 +117,7 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
         "backups are disabled, so the archive lacks all writes since then, and `latest` does not restore them");
   out.repository.plan.stanza = out.catalog.stanza.name;
   out.name = its_own ? site.name() : backup::cluster_of(out.catalog.stanza.name);
-  return choose_reader(out).map([&] { return out; });
+  return choose_reader(out).transform([&] { return out; });
 }
 
 Outcome<Origin> find_origin(Context& context, const deploy::TargetOptions& target, const RepositoryOptions& place,
@@ -132,12 +132,12 @@ Outcome<Origin> find_origin(Context& context, const deploy::TargetOptions& targe
   if (!elsewhere) {
     auto stopped = deploy::find_deployment(context, target);
     if (stopped) known = kept_here(**stopped);
-    if (!known) return tl::unexpected(site.error());
+    if (!known) return std::unexpected(site.error());
     out.name = (*stopped)->target().name;
     out.deployment = std::move(*stopped);
   }
   auto named = name_repository(context.progress, place, nullptr, known);
-  if (!named) return tl::unexpected(named.error());
+  if (!named) return std::unexpected(named.error());
   out.repository = std::move(*named);
   auto origin = ask_here(context, std::move(out));
   // Archiving may have been disabled or broken long before the cluster stopped.

@@ -27,7 +27,7 @@ Outcome<wire::JsonValue> call_jobs(const BackupSite& site, const MemberSight& me
   auto answer =
       id.empty() ? action.send(member.endpoint, "POST", path, wire::format_json_value(order, JsonStyle::compact), 15s)
                  : action.send(member.endpoint, "GET", path + "/" + id, "", 15s);
-  if (!answer && answer.error().exit == Exit::refused) return tl::unexpected(answer.error());
+  if (!answer && answer.error().exit == Exit::refused) return std::unexpected(answer.error());
   if (answer && answer->status == 501)
     return give_up(Exit::refused,
                    fmt::format("{} runs Patroni, which has no {} support", member.name, site.service.name),
@@ -76,16 +76,16 @@ wire::JsonValue job(const char* kind, const backup::Repository& repository) {
 
 Outcome<BackupSite> BackupSite::find(Context& context, const deploy::TargetOptions& options) {
   auto begun = ClusterAction::begin(context, options);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   (*begun)->act.reset();  // files that the caller names are the caller's
   BackupSite site{std::move(*begun), {}, {}};
-  if (auto read = site.read_config(); !read) return tl::unexpected(read.error());
+  if (auto read = site.read_config(); !read) return std::unexpected(read.error());
   return site;
 }
 
 Outcome<BackupSite> BackupSite::find_enabled(Context& context, const deploy::TargetOptions& options) {
   auto site = find(context, options);
-  if (site && (!site->plan || !site->plan->enabled)) return tl::unexpected(site->no_backups());
+  if (site && (!site->plan || !site->plan->enabled)) return std::unexpected(site->no_backups());
   return site;
 }
 
@@ -123,7 +123,7 @@ Outcome<wire::JsonValue> BackupSite::run(const MemberSight& member, const wire::
 Outcome<void> BackupSite::run_on_all(const wire::JsonValue& order) const {
   for (const MemberSight& member : action->before.members) {
     if (!member.status) continue;
-    if (auto done = run(member, order); !done) return tl::unexpected(done.error());
+    if (auto done = run(member, order); !done) return std::unexpected(done.error());
   }
   return {};
 }
@@ -171,7 +171,7 @@ void BackupSite::wait_for_status(const std::function<bool(const wire::JsonValue&
 
 Outcome<void> BackupSite::read_config() {
   auto answer = action->send(client::best_endpoint(action->before), "GET", "/config", "", 5s);
-  if (!answer) return tl::unexpected(answer.error());
+  if (!answer) return std::unexpected(answer.error());
   auto json = answer->status == 200 ? wire::parse_json_value(answer->body)
                                     : fail(Errc::unavailable, client::message_of(*answer));
   if (!json) return give_up(Exit::unreachable, json.error().text, action->status_command());
@@ -182,16 +182,16 @@ Outcome<void> BackupSite::read_config() {
 
 Outcome<void> BackupSite::patch_config(const wire::JsonValue& patch) const {
   auto answer = action->patch_config(wire::format_json_value(patch, JsonStyle::compact));
-  if (!answer) return tl::unexpected(answer.error());
+  if (!answer) return std::unexpected(answer.error());
   if (answer->status >= 300)
     return give_up(Exit::failed, client::message_of(*answer), "pgdba cluster config show" + flag());
   return {};
 }
 
 Outcome<backup::Repository> BackupSite::repository() const {
-  if (!plan) return tl::unexpected(no_backups());
+  if (!plan) return std::unexpected(no_backups());
   const wire::JsonValue order = job("keys").set("proofs", key_access_proofs(*action->deployment, plan->keys));
-  return run(any_member(), order).map([&](const wire::JsonValue& keys) {
+  return run(any_member(), order).transform([&](const wire::JsonValue& keys) {
     return backup::Repository{*plan, backup::keys_of(keys), {}};
   });
 }
@@ -199,7 +199,7 @@ Outcome<backup::Repository> BackupSite::repository() const {
 Outcome<void> BackupSite::detect_uri_style(backup::Repository& repository) const {
   if (!repository.plan.in_s3() || !repository.plan.uri_style.empty()) return {};
   const auto detected = run(any_member(), job("uri_style", repository));
-  if (!detected) return tl::unexpected(detected.error());
+  if (!detected) return std::unexpected(detected.error());
   repository.plan.uri_style = detected->text("uri_style");
   return {};
 }

@@ -95,7 +95,7 @@ Outcome<backup::Repository> name_repository(const Progress& progress, const Repo
       tidy_place(first_of({options.repo, variable(deployment, "PGDBA_BACKUP_REPO"), known ? known->plan.repo : "",
                            deployment != nullptr ? deployment->backup_environment().default_repository : ""}),
                  deployment);
-  if (!repo) return tl::unexpected(repo.error());
+  if (!repo) return std::unexpected(repo.error());
   backup::Repository out = known && known->plan.repo == *repo ? *known : backup::Repository();
   out.plan.repo = std::move(*repo);
   out.plan.stanza = first_of({options.stanza, out.plan.stanza});
@@ -103,7 +103,7 @@ Outcome<backup::Repository> name_repository(const Progress& progress, const Repo
       std::string::npos)
     return give_up(Exit::usage, "--stanza may contain only letters, digits, '_', '.' and '-'");
   out.keys.cipher = Secret(first_of({variable(deployment, "PGDBA_BACKUP_KEY"), out.keys.cipher.reveal()}));
-  if (out.plan.in_s3()) return name_store(progress, options, deployment, out).map([&] { return out; });
+  if (out.plan.in_s3()) return name_store(progress, options, deployment, out).transform([&] { return out; });
   if (!first_of({options.endpoint, options.region, options.store_ca, options.uri_style, options.credentials}).empty())
     return give_up(Exit::usage,
                    "--endpoint, --region, --store-ca, --uri-style and --credentials are for --repo s3://bucket/prefix");

@@ -27,7 +27,7 @@ Outcome<backup::Restored> fill_empty_cluster(Context& context, const deploy::UpO
   const auto staged = site.and_then([&](BackupSite& empty) {
     return replace_data(empty, origin, order, from_seconds(cluster.timeout_s), Replacement::new_copy);
   });
-  if (!staged && staged.error().exit == Exit::timed_out) return tl::unexpected(staged.error());
+  if (!staged && staged.error().exit == Exit::timed_out) return std::unexpected(staged.error());
   if (!staged)
     return give_up(Exit::failed, staged.error().text,
                    fmt::format("pgdba down --name {} --purge   removes the empty cluster", cluster.name));
@@ -65,7 +65,7 @@ Done restore_new_cluster(Context& context, const RestoreOptions& options, const 
   }
   const auto restored = origin.deployment ? origin.deployment->restore_as_new(context, request)
                                           : deploy::restore_as_processes(context, request);
-  if (!restored) return tl::unexpected(restored.error());
+  if (!restored) return std::unexpected(restored.error());
   if (context.progress.dry_run()) return Exit::done;
   take_settings(context, {cluster.name, {}, {}}, restored->parameters);
   if (restored->has_libraries)
@@ -75,7 +75,7 @@ Done restore_new_cluster(Context& context, const RestoreOptions& options, const 
         "--pending",
         cluster.name, wire::kBackupKey, wire::kBackgroundWorkersKey));
   say_how_to_fetch(context.progress, cluster.name);
-  if (!restored->complete) return tl::unexpected(incomplete_restore(cluster.name));
+  if (!restored->complete) return std::unexpected(incomplete_restore(cluster.name));
   return Exit::done;
 }
 
@@ -114,12 +114,12 @@ void take_settings(Context& context, const deploy::TargetOptions& cluster, const
 Done restore(Context& context, const RestoreOptions& options) {
   if (options.discard_old) return discard_old_data(context, options);
   const auto target = read_recovery_target(context.progress, options, context.loop.wall_now());
-  if (!target) return tl::unexpected(target.error());
+  if (!target) return std::unexpected(target.error());
   if (options.in_place) return restore_in_place(context, options, *target);
   const auto origin = find_origin(context, options.target, options.place, true);
-  if (!origin) return tl::unexpected(origin.error());
+  if (!origin) return std::unexpected(origin.error());
   auto order = choose_order(*origin, *target, options.backup);
-  if (!order) return tl::unexpected(order.error());
+  if (!order) return std::unexpected(order.error());
   order->replay_tablespaces = options.replay_tablespaces;
   name_other_stanzas(context.progress, *origin, options, *target);
   return restore_new_cluster(context, options, *origin, *order);

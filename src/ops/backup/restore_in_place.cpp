@@ -46,7 +46,7 @@ Outcome<void> check_concurrent_changes(BackupSite& site, const Origin& origin, c
                                        const wire::JsonValue& staged) {
   if (auto allowed = check_cluster_state(site); !allowed) return allowed;
   if (auto same = site.run(source, job("movable").set("postgres", origin.catalog.stanza.postgres)); !same)
-    return tl::unexpected(same.error());
+    return std::unexpected(same.error());
   if (const auto plan = site.plan; !site.read_config() || plan != site.plan)
     return give_up(Exit::refused,
                    "the backup settings were changed concurrently or could not be read; nothing was changed",
@@ -124,12 +124,12 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   site.action->before = site.action->look_again(2s);
   if (auto unchanged = check_concurrent_changes(site, origin, source, *staged); !unchanged) {
     (void)site.run(source, job("discard"));
-    return tl::unexpected(unchanged.error());
+    return std::unexpected(unchanged.error());
   }
   if (kind == Replacement::new_copy && staged->boolean("has_libraries")) {
     const wire::JsonValue disabled = wire::JsonValue().set(wire::kBackgroundWorkersKey, false);
     if (auto set = site.patch_config(wire::JsonValue().set(wire::kBackupKey, disabled)); !set)
-      return tl::unexpected(set.error());
+      return std::unexpected(set.error());
   }
   // A member that does not take this order clones the leader.
   for (const MemberSight& member : site.action->before.members) {
@@ -142,33 +142,33 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   const auto ordered = site.run(
       source, job("replace").set("id", id).set("members", members).set("patch", patch_after(site, stanza, id)));
   // Without an answer it may have been ordered all the same.
-  if (!ordered && ordered.error().exit == Exit::refused) return tl::unexpected(ordered.error());
+  if (!ordered && ordered.error().exit == Exit::refused) return std::unexpected(ordered.error());
   progress.phase(
       "stopping all members; writes after the recovery target remain only in the old data directories, which are kept");
-  return wait_replaced(site, id, timeout).map([&] { return *staged; });
+  return wait_replaced(site, id, timeout).transform([&] { return *staged; });
 }
 
 Done restore_in_place(Context& context, const RestoreOptions& options, const backup::RecoveryTarget& target) {
   Progress& progress = context.progress;
   auto site = BackupSite::find(context, options.target);
-  if (!site) return tl::unexpected(site.error());
+  if (!site) return std::unexpected(site.error());
   if (auto primary = require_primary(*site->action, "restore in place"); !primary)
-    return tl::unexpected(primary.error());
+    return std::unexpected(primary.error());
   const bool ask = options.confirm != site->name();
   if (ask && !progress.dry_run() && (!options.confirm.empty() || !progress.interactive()))
     return give_up(Exit::refused, "an in-place restore must be confirmed with the cluster name; nothing was changed",
                    "the same command with --confirm " + site->name());
   const auto origin = origin_for(*site, options.place, true);
-  if (!origin) return tl::unexpected(origin.error());
+  if (!origin) return std::unexpected(origin.error());
   const auto order = choose_order(*origin, target, options.backup);
-  if (!order) return tl::unexpected(order.error());
+  if (!order) return std::unexpected(order.error());
   name_other_stanzas(progress, *origin, options, target);
   const bool has_gap = !origin->catalog.spans.empty() && !origin->catalog.spans.back().missing.empty();
   if (!ask && target.kind == backup::RecoveryTarget::Kind::latest && (has_gap || origin->lags))
     return give_up(Exit::refused,
                    "the archive lacks the newest WAL, so `latest` would not include the most recent writes",
                    "pgdba backup list" + site->flag() + "   then pass a timestamp to --to");
-  if (auto good = check_movable(*site, *origin, *order); !good) return tl::unexpected(good.error());
+  if (auto good = check_movable(*site, *origin, *order); !good) return std::unexpected(good.error());
   const std::string what = fmt::format("{}, replacing the current data of {}", describe(*origin, *order), site->name());
   if (progress.dry_run()) {
     progress.plan(fmt::format("would restore {}\n", what));
@@ -179,11 +179,11 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
   const auto before = site->plan;
   const auto staged = replace_data(*site, *origin, *order, from_seconds(options.timeout_s),
                                    ask ? Replacement::ask : Replacement::confirmed);
-  if (!staged) return tl::unexpected(staged.error());
+  if (!staged) return std::unexpected(staged.error());
   if (!before || before->repo != origin->repository.plan.repo)
     take_settings(context, options.target, (*staged)["parameters"]);
   Done result = Exit::done;
-  if (!staged->boolean("complete", true)) result = tl::unexpected(incomplete_restore(site->name()));
+  if (!staged->boolean("complete", true)) result = std::unexpected(incomplete_restore(site->name()));
   progress.say(
       fmt::format("{} is restored. Each member keeps its old data until you run: pgdba restore{} --discard-old",
                   site->name(), site->flag()));
@@ -207,7 +207,7 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
 
 Done discard_old_data(Context& context, const RestoreOptions& options) {
   const auto site = BackupSite::find(context, options.target);
-  if (!site) return tl::unexpected(site.error());
+  if (!site) return std::unexpected(site.error());
   const std::string what =
       fmt::format("the old data that the members of {} kept from an in-place restore", site->name());
   if (context.progress.dry_run()) {
@@ -216,7 +216,7 @@ Done discard_old_data(Context& context, const RestoreOptions& options) {
   }
   auto done = context.progress.confirm(fmt::format("Delete {}?", what));
   if (done) done = site->run_on_all(job("discard").set("kept", true));
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   for (const MemberSight& member : site->action->before.members) {
     if (!member.status)
       return give_up(Exit::partly, member.name + " is unreachable, so its old data was not deleted",

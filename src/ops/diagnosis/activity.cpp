@@ -92,12 +92,12 @@ void add_statements(net::Loop& loop, const std::vector<deploy::ConnectionInfo>& 
 
 Outcome<ActivitySampler> ActivitySampler::open(Context& context, const TopOptions& options) {
   auto action = ClusterAction::begin(context, options.target);
-  if (!action) return tl::unexpected(action.error());
+  if (!action) return std::unexpected(action.error());
   ActivitySampler sampler;
   sampler.action_ = std::move(*action);
   sampler.options_ = options;
   const Deployment& deployment = *sampler.action_->deployment;
-  if (auto allowed = check_superuser_access(deployment); !allowed) return tl::unexpected(allowed.error());
+  if (auto allowed = check_superuser_access(deployment); !allowed) return std::unexpected(allowed.error());
   const Sight& status = sampler.action_->before;
   for (size_t i = 0; i < status.members.size() && sampler.login_.user.empty(); ++i)
     sampler.login_ = deployment.member_connection(status, i).target;

@@ -109,7 +109,7 @@ std::vector<Told> query_each(net::Loop& loop, const std::vector<deploy::Connecti
 Outcome<void> check_superuser_access(const deploy::Deployment& deployment) {
   const auto connections = deployment.connections();
   if (connections || deployment.files().configs.empty()) return {};
-  return tl::unexpected(connections.error());
+  return std::unexpected(connections.error());
 }
 
 std::string query_failure_hint(const deploy::Deployment& deployment) {

@@ -32,9 +32,9 @@ Task<Result<void>> read_pooler(net::Loop& loop, net::PgTarget target, BootTime d
   net::PgConnection console(loop);
   if (auto open = co_await console.connect(std::move(target), deadline); !open) co_return open;
   const auto servers = co_await console.query(show_servers, {}, deadline);
-  if (!servers) co_return tl::unexpected(servers.error());
+  if (!servers) co_return std::unexpected(servers.error());
   const auto clients = co_await console.query(show_clients, {}, deadline);
-  if (!clients) co_return tl::unexpected(clients.error());
+  if (!clients) co_return std::unexpected(clients.error());
   add_backends(pooler, *servers, *clients, out);
   co_return Result<void>();
 }

@@ -39,20 +39,20 @@ class ScratchDirectory {
 Result<std::string> pack(Context& context, const std::string& name, const std::vector<Part>& parts,
                          const doctor::Redactor& redactor) {
   const ScratchDirectory scratch;
-  if (!scratch.made()) return tl::unexpected(os::errno_error(scratch.path()));
+  if (!scratch.made()) return std::unexpected(os::errno_error(scratch.path()));
   for (const Part& part : parts) {
     const std::string path = scratch.path() + "/" + name + "/" + part.path;
     if (auto made = os::make_private_folder(path.substr(0, path.rfind('/'))); !made)
-      return tl::unexpected(made.error());
+      return std::unexpected(made.error());
     if (auto written = os::write_atomic(path, redacted(redactor, part), 0600, false); !written)
-      return tl::unexpected(written.error());
+      return std::unexpected(written.error());
   }
   const std::string archive = scratch.path() + "/report.tar.gz";
   net::ProcessSpec spec;
   spec.argv = {"tar", "-czf", archive, "--owner=0", "--group=0", "--numeric-owner", "-C", scratch.path(), name};
   const BootTime deadline = context.loop.after(60s);
   auto done = net::run_blocking(context.loop, net::run_process(context.loop, std::move(spec), deadline), deadline + 1s);
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   if (!done->status.success()) return fail(Errc::unavailable, "tar " + done->status.describe() + ": " + done->output);
   return os::read_file(archive, kMostOfAReport);
 }
@@ -61,7 +61,7 @@ Result<std::string> pack(Context& context, const std::string& name, const std::v
 
 Outcome<WrittenReport> write_report(Context& context, const ReportOptions& options, const RenderViews& render) {
   const auto found = deploy::find_deployment(context, options.target);
-  if (!found) return tl::unexpected(found.error());
+  if (!found) return std::unexpected(found.error());
   const Deployment& deployment = **found;
   const Target& target = deployment.target();
   std::vector<Part> parts;
@@ -82,10 +82,10 @@ Outcome<WrittenReport> write_report(Context& context, const ReportOptions& optio
       fmt::format("pgdba-{}-{}{}", as_file_name(target.name.empty() ? "cluster" : target.name), time.substr(0, 10),
                   time.substr(10, 3) + time.substr(14, 2) + time.substr(17, 2));
   auto packed = pack(context, name, parts, redactor);
-  if (!packed) return tl::unexpected(as_failure(packed.error()));
+  if (!packed) return std::unexpected(as_failure(packed.error()));
   const std::string file = options.file.empty() ? name + ".tar.gz" : options.file;
   if (auto written = os::write_atomic(os::absolute(file), *packed); !written)
-    return tl::unexpected(as_failure(written.error(), "pgdba report --output FILE"));
+    return std::unexpected(as_failure(written.error(), "pgdba report --output FILE"));
   return WrittenReport{file, parts.size(), packed->size()};
 }
 

@@ -61,7 +61,7 @@ Outcome<void> PasswordRotator::check_cluster(const Secret& rest_password) {
   const auto ready = wait_for(10s, [&]() -> Result<void> {
     for (const MemberSight& member : checks_.status().members) {
       if (!member.status) continue;
-      if (const auto step = checks_.agent_step(member, rest_password); !step) return tl::unexpected(step.error());
+      if (const auto step = checks_.agent_step(member, rest_password); !step) return std::unexpected(step.error());
       if (checks_.status().leader != member.name && !member.replicates())
         return fail(Errc::unavailable, member.name + " is not streaming; wait for it, or stop it");
     }
@@ -79,7 +79,7 @@ Outcome<void> PasswordRotator::check_superuser(bool resumed) {
   }
   if (!options_.superuser.empty()) return {};
   const auto clients = checks_.superuser_applications();
-  if (!clients) return tl::unexpected(as_failure(clients.error(), action_.status_command()));
+  if (!clients) return std::unexpected(as_failure(clients.error(), action_.status_command()));
   if (clients->empty()) return {};
   return give_up(
       Exit::refused,
@@ -94,7 +94,7 @@ Outcome<void> PasswordRotator::add_change(const wire::ManagedSecret& secret, con
     const auto rows =
         checks_.query(*checks_.status().leader_sight(),
                       "SELECT rolpassword FROM pg_catalog.pg_authid WHERE rolname = " + net::quote_literal(role));
-    if (!rows) return tl::unexpected(as_failure(rows.error(), action_.status_command()));
+    if (!rows) return std::unexpected(as_failure(rows.error(), action_.status_command()));
     const bool monitor = secret.name == "monitor";
     if (rows->empty() && monitor) return {};
     const std::string_view stored = rows->empty() ? "" : rows->text(0, "rolpassword").value_or("");
@@ -106,7 +106,7 @@ Outcome<void> PasswordRotator::add_change(const wire::ManagedSecret& secret, con
   }
   const auto fresh = deploy::generate_secret();
   const auto verifier = fresh.and_then([&](const Secret& value) { return net::scram_verifier(value, role); });
-  if (!verifier) return tl::unexpected(as_failure(verifier.error(), command_));
+  if (!verifier) return std::unexpected(as_failure(verifier.error(), command_));
   rotation_.changes[std::string(secret.name)] = {role, password, *fresh, Secret(*verifier)};
   return {};
 }
@@ -114,7 +114,7 @@ Outcome<void> PasswordRotator::add_change(const wire::ManagedSecret& secret, con
 Outcome<void> PasswordRotator::plan() {
   auto passwords = deploy::read_passwords(directory_);
   const auto id = deploy::generate_secret();
-  if (!passwords || !id) return tl::unexpected(as_failure(id ? passwords.error() : id.error(), command_));
+  if (!passwords || !id) return std::unexpected(as_failure(id ? passwords.error() : id.error(), command_));
   if (auto ready = check_cluster((*passwords)["rest"]); !ready) return ready;
   for (const auto& secret : wire::kManagedSecrets) {
     const Secret& password = (*passwords)[std::string(secret.name)];
@@ -161,15 +161,15 @@ Outcome<RotatedPasswords> PasswordRotator::run() {
   const Progress& progress = action_.progress();
   if (action_.before.pause)
     return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume" + action_.target.flag());
-  if (auto allowed = refuse_during_upgrade(action_); !allowed) return tl::unexpected(allowed.error());
+  if (auto allowed = refuse_during_upgrade(action_); !allowed) return std::unexpected(allowed.error());
   const auto stored = deploy::read_rotation(directory_);
-  if (!stored) return tl::unexpected(as_failure(stored.error(), "repair or remove that file, then: " + command_));
+  if (!stored) return std::unexpected(as_failure(stored.error(), "repair or remove that file, then: " + command_));
   rotation_ = *stored;
   stored_step_ = rotation_.step();
   RotatedPasswords out;
   out.resumed = rotation_.changes.contains("rest") && rotation_.changes.contains("pooler");
   const auto planned = (out.resumed ? Outcome<void>() : plan()).and_then([&] { return check_superuser(out.resumed); });
-  if (!planned) return tl::unexpected(planned.error());
+  if (!planned) return std::unexpected(planned.error());
   out.generation = rotation_.generation;
   std::vector<std::string> roles;
   for (const auto& [name, change] : rotation_.changes) {
@@ -190,7 +190,7 @@ Outcome<RotatedPasswords> PasswordRotator::run() {
   for (const std::string& name : checks_.unavailable())
     progress.warn(name + " is unreachable, and will load the new passwords when it returns");
   const auto confirmed = progress.confirm(fmt::format("{} {}?", out.resumed ? "Finish changing" : "Change", what));
-  if (!confirmed) return tl::unexpected(confirmed.error());
+  if (!confirmed) return std::unexpected(confirmed.error());
   action_.context.progress.restart_clock();
   if (const auto done = execute(); !done)
     return give_up(Exit::partly, "the rotation is unfinished: " + done.error().text, command_);
@@ -205,17 +205,17 @@ Outcome<RotatedPasswords> PasswordRotator::run() {
 
 Outcome<RotatedPasswords> rotate_passwords(Context& context, const RotatePasswordsOptions& options) {
   const auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   ClusterAction& action = **begun;
   const auto alone = refuse_with_second_site(
       action.before, "the other site would not receive the new passwords",
       "\\password ROLE   in psql, then on each server of both sites: sudo pgdba cluster set-password ROLE");
-  if (!alone) return tl::unexpected(alone.error());
-  if (auto primary = require_primary(action, "rotate passwords"); !primary) return tl::unexpected(primary.error());
+  if (!alone) return std::unexpected(alone.error());
+  if (auto primary = require_primary(action, "rotate passwords"); !primary) return std::unexpected(primary.error());
   const auto hosts = action.deployment->password_hosts();
-  if (!hosts) return tl::unexpected(hosts.error());
+  if (!hosts) return std::unexpected(hosts.error());
   const auto store = action.deployment->password_store();
-  if (!store) return tl::unexpected(store.error());
+  if (!store) return std::unexpected(store.error());
   action.act.emplace(store->owner);
   return PasswordRotator(action, **hosts, options).run();
 }

@@ -13,7 +13,7 @@ Task<Result<net::Rows>> connect_for_rotation(net::Loop& loop, net::PgTarget targ
   const BootTime deadline = loop.after(10s);
   net::PgConnection db(loop);
   const auto open = co_await db.connect(std::move(target), deadline);
-  if (!open) co_return tl::unexpected(open.error());
+  if (!open) co_return std::unexpected(open.error());
   co_return co_await db.query(std::move(sql), {}, deadline);
 }
 
@@ -37,7 +37,7 @@ void add_superuser_clients(const net::Rows& sessions, std::set<std::string>& cli
 
 Result<void> RotationChecks::refresh() {
   auto hosts = source_.survey();
-  if (!hosts) return tl::unexpected(hosts.error());
+  if (!hosts) return std::unexpected(hosts.error());
   hosts_ = std::move(*hosts);
   status_ = action_.look_again();
   if (!status_.leader_answers) return fail(Errc::unavailable, "the cluster has no leader");
@@ -66,14 +66,14 @@ Result<std::string> RotationChecks::agent_step(const MemberSight& member, const 
   if (response->status == 401) return fail(Errc::denied, member.name + " rejects the password of the REST API");
   if (response->status == 501) return fail(Errc::not_found, member.name + " runs Patroni");
   if (response->status != 200) return fail(Errc::unavailable, member.name + ": " + client::message_of(*response));
-  return wire::parse_json_value(response->body).map([](const wire::JsonValue& value) { return value.text("step"); });
+  return wire::parse_json_value(response->body).transform([](const wire::JsonValue& value) { return value.text("step"); });
 }
 
 Result<void> RotationChecks::check_loaded(const std::string& step, const Secret& rest_password) {
   for (const MemberSight& member : status_.members) {
     if (!member.status) continue;
     const auto loaded = agent_step(member, rest_password);
-    if (!loaded) return tl::unexpected(loaded.error());
+    if (!loaded) return std::unexpected(loaded.error());
     if (*loaded != step)
       return fail(Errc::unavailable, fmt::format("the agent of {} has not loaded the passwords", member.name));
   }
@@ -132,7 +132,7 @@ Result<void> RotationChecks::check_services(const wire::PasswordRotation& rotati
     if (!member.status) continue;
     const auto step = agent_step(member, rotation.changes.at("rest").before);
     if (step) return fail(Errc::unavailable, member.name + " still accepts the old password of the REST API");
-    if (step.error().code != Errc::denied) return tl::unexpected(step.error());
+    if (step.error().code != Errc::denied) return std::unexpected(step.error());
   }
   for (const auto& host : hosts_) {
     if (!host.pooler) continue;
@@ -169,7 +169,7 @@ Result<std::vector<std::string>> RotationChecks::superuser_applications() {
                             "SELECT usename AS user, datname AS database, application_name"
                             " FROM pg_catalog.pg_stat_activity WHERE backend_type IN ('client backend', 'walsender')"
                             " AND (application_name <> '' OR query !~ '^$|pg_catalog[.,]|pg_is_in_recovery')");
-    if (!rows) return tl::unexpected(rows.error());
+    if (!rows) return std::unexpected(rows.error());
     add_superuser_clients(*rows, clients);
   }
   for (const auto& host : hosts_) {
@@ -177,7 +177,7 @@ Result<std::vector<std::string>> RotationChecks::superuser_applications() {
     net::PgTarget console = *host.pooler;
     console.dbname = "pgbouncer";
     const auto rows = query_for_rotation(action_.context.loop, console, "SHOW CLIENTS");
-    if (!rows) return tl::unexpected(rows.error());
+    if (!rows) return std::unexpected(rows.error());
     add_superuser_clients(*rows, clients);
   }
   return std::vector<std::string>(clients.begin(), clients.end());

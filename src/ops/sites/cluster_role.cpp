@@ -38,9 +38,9 @@ Outcome<ClusterRoleChange> change_standby_section(ClusterAction& action, const C
   Progress& progress = action.context.progress;
   const bool promote = options.action == "promote";
   const auto config = action.fetch_config();
-  if (!config) return tl::unexpected(config.error());
+  if (!config) return std::unexpected(config.error());
   const auto typed = wire::parse_dynamic_config(*config);
-  if (!typed) return tl::unexpected(as_failure(typed.error()));
+  if (!typed) return std::unexpected(as_failure(typed.error()));
   if (!promote && !options.names_source() && !typed->config.standby_cluster) {
     return give_up(Exit::usage, "a cluster without a second site needs a source to replicate from",
                    "the same command with --host, --port or --restore-command");
@@ -49,9 +49,9 @@ Outcome<ClusterRoleChange> change_standby_section(ClusterAction& action, const C
   const std::string patch =
       promote || !section.is_null() ? wire::format_json_value(wire::JsonValue().set("standby_cluster", section)) : "{}";
   const auto patched = wire::patch_config(*config, patch);
-  if (!patched) return tl::unexpected(as_failure(patched.error()));
+  if (!patched) return std::unexpected(as_failure(patched.error()));
   if (auto valid = check_role_change(action, *config, patched->json, options.force); !valid)
-    return tl::unexpected(valid.error());
+    return std::unexpected(valid.error());
   if (progress.dry_run()) {
     progress.plan(patched->changed ? fmt::format("would {} the cluster\n", options.action) : "would change nothing\n");
     return ClusterRoleChange{};
@@ -59,10 +59,10 @@ Outcome<ClusterRoleChange> change_standby_section(ClusterAction& action, const C
   if (patched->changed) {
     const auto sure =
         progress.confirm(promote ? "Promote this standby cluster?" : "Make this cluster a standby cluster?");
-    if (!sure) return tl::unexpected(sure.error());
+    if (!sure) return std::unexpected(sure.error());
     if (action.look_again().pause) return refuse_in_pause(action);
     const auto answer = action.patch_config(patch);
-    if (!answer) return tl::unexpected(answer.error());
+    if (!answer) return std::unexpected(answer.error());
     if (answer->status >= 300) return give_up(Exit::failed, client::message_of(*answer), action.status_command());
   }
   const model::Role role = promote ? model::Role::primary : model::Role::standby_leader;
@@ -83,16 +83,16 @@ Outcome<ClusterRoleChange> change_standby_section(ClusterAction& action, const C
 
 }  // namespace
 
-tl::unexpected<Failure> refuse_in_pause(const ClusterAction& action) {
+std::unexpected<Failure> refuse_in_pause(const ClusterAction& action) {
   return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume" + action.target.flag());
 }
 
 Outcome<ClusterRoleChange> change_cluster_role(Context& context, const ClusterRoleOptions& options) {
   const auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
+  if (!begun) return std::unexpected(begun.error());
   ClusterAction& action = **begun;
   if (action.before.pause) return refuse_in_pause(action);
-  if (auto allowed = refuse_during_upgrade(action); !allowed) return tl::unexpected(allowed.error());
+  if (auto allowed = refuse_during_upgrade(action); !allowed) return std::unexpected(allowed.error());
   if (!wire::site_status_of(action.before).is_null()) {
     if (standby_section(options).is_null()) return change_site_role(action, options);
     return give_up(Exit::usage, "this cluster can only replicate from its other site", "pgdba cluster demote");

@@ -29,6 +29,6 @@ Outcome<ClusterRoleChange> change_site_role(ClusterAction& action, const Cluster
 // For operations that the other site could not follow.
 Outcome<void> refuse_with_second_site(const Sight& status, const std::string& reason, std::string hint = {});
 
-tl::unexpected<Failure> refuse_in_pause(const ClusterAction& action);
+std::unexpected<Failure> refuse_in_pause(const ClusterAction& action);
 
 }  // namespace pgdba::ops

@@ -73,7 +73,7 @@ Outcome<wire::JsonValue> SiteRoleChanger::request() {
   const Duration timeout = options_.action == "demote" ? from_seconds(options_.timeout_s) + 30s : Duration(30s);
   may_be_stored_ = may_be_stored_ || !order_.boolean("dry_run");
   const auto answer = action_.send(leader->endpoint, "POST", wire::kSitePath, wire::format_json_value(order_), timeout);
-  if (!answer && answer.error().exit == Exit::refused) return tl::unexpected(answer.error());
+  if (!answer && answer.error().exit == Exit::refused) return std::unexpected(answer.error());
   if (!answer) return waiting.set("reason", answer.error().text);
   const auto body = wire::parse_json_value(answer->body);
   if (answer->status != 200 || !body)
@@ -166,15 +166,15 @@ Outcome<void> SiteRoleChanger::finish(const wire::JsonValue& site) {
 Outcome<ClusterRoleChange> SiteRoleChanger::run() {
   for (;;) {
     const auto answer = request();
-    if (!answer) return tl::unexpected(answer.error());
+    if (!answer) return std::unexpected(answer.error());
     const std::string result = answer->text("result"), reason = answer->text("reason");
-    if (result == "done") return finish((*answer)["site"]).map([&] { return result_; });
+    if (result == "done") return finish((*answer)["site"]).transform([&] { return result_; });
     if (result == "refused" && wait_for_streaming((*answer)["site"], reason)) continue;
     reconnection_.reset();
     if (result == "refused") return give_up(Exit::refused, reason, answer->text("hint"));
     if (result == "ready" || result == "diverged") {
       const auto sure = result == "ready" ? confirm_change((*answer)["site"]) : confirm_rewind((*answer)["diverged"]);
-      if (!sure) return tl::unexpected(sure.error());
+      if (!sure) return std::unexpected(sure.error());
       if (progress_.dry_run()) return result_;
       continue;
     }
@@ -203,7 +203,7 @@ Outcome<ClusterRoleChange> SiteRoleChanger::run() {
 Outcome<ClusterRoleChange> change_site_role(ClusterAction& action, const ClusterRoleOptions& options) {
   if (options.action == "demote") {
     const auto config = action.fetch_config();
-    if (!config) return tl::unexpected(config.error());
+    if (!config) return std::unexpected(config.error());
     warn_of_dropped_slots(action, *config);
   }
   return SiteRoleChanger(action, options).run();

@@ -104,7 +104,7 @@ Outcome<void> analyze_and_back_up(UpgradeSession& session) {
   if (analyzed) session.add_warnings(*analyzed);
   // The backup does not depend on the statistics.
   auto done = session.back_up_if_enabled(true);
-  if (done && !analyzed) return tl::unexpected(analyzed.error());
+  if (done && !analyzed) return std::unexpected(analyzed.error());
   return done ? session.request(session.site.any_member().name, "completed") : done;
 }
 
@@ -194,16 +194,16 @@ Outcome<void> upgrade_to_version(UpgradeSession& session) {
 Outcome<UpgradeSummary> upgrade(Context& context, const UpgradeOptions& options) {
   auto site = repeat_while_unreachable(context, "waiting for a member to respond",
                                        [&] { return BackupSite::find(context, options.target); });
-  if (!site) return tl::unexpected(site.error());
+  if (!site) return std::unexpected(site.error());
   const auto alone = refuse_with_second_site(site->action->before, "both must run the same major version");
-  if (!alone && !options.finish) return tl::unexpected(alone.error());
+  if (!alone && !options.finish) return std::unexpected(alone.error());
   site->service = {wire::kUpgradePath, "upgrade"};
   UpgradeSession session{options, std::move(*site)};
   auto done = read_upgrade_record(session);
   if (done && options.finish) done = finish_upgrade(session);
   if (done && options.rollback) done = roll_back_upgrade(session);
   if (done && !options.finish && !options.rollback) done = upgrade_to_version(session);
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   UpgradeSummary summary = std::move(session.summary);
   if (summary.state == "unchanged") return summary;
   summary.from = session.record.from;
@@ -217,7 +217,7 @@ Outcome<void> refuse_during_upgrade(ClusterAction& action) {
   // The members' status is not enough, because the kept member may be down.
   const auto response = action.send(client::best_endpoint(action.before), "POST", std::string(wire::kUpgradePath),
                                     wire::format_json_value(job("state"), JsonStyle::compact), 15s);
-  if (!response) return tl::unexpected(response.error());
+  if (!response) return std::unexpected(response.error());
   // Patroni has no such route, and no upgrades.
   const auto record = wire::upgrade_of(wire::parse_json_value(response->body).value_or(nullptr)["result"]["record"]);
   const auto takes_part = [](const MemberSight& member) {

@@ -93,7 +93,7 @@ Outcome<void> request_rollback(UpgradeSession& session) {
   if (session.site.action->look_again(2s).pause)
     return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
   if (const auto saved = session.site.run(*kept, job("save_passwords").set("id", record.id)); !saved)
-    return tl::unexpected(saved.error());
+    return std::unexpected(saved.error());
   return session.request(record.kept, "rollback");
 }
 
@@ -138,7 +138,7 @@ Outcome<void> finish_upgrade(UpgradeSession& session) {
     auto requested = session.request(session.site.any_member().name, cancels ? "cancel" : "finish");
     if (!requested && (!cancels || requested.error().exit != Exit::unreachable)) return requested;
   }
-  return session.wait_for_members(record.to, "").map([&] {
+  return session.wait_for_members(record.to, "").transform([&] {
     session.progress().phase(fmt::format("all members run PostgreSQL {}", record.to));
   });
 }

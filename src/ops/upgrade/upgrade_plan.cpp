@@ -47,7 +47,7 @@ void scale_lock_limit(UpgradeSession& session, JsonValue& settings) {
 Outcome<std::string> choose_kept_member(const UpgradeSession& session) {
   const Sight& status = session.status();
   if (const std::string& wanted = session.options.keep; !wanted.empty()) {
-    if (const auto member = session.site.action->member(wanted); !member) return tl::unexpected(member.error());
+    if (const auto member = session.site.action->member(wanted); !member) return std::unexpected(member.error());
     if (status.members.size() < 3 || wanted == status.leader)
       return give_up(Exit::refused, "--keep requires a replica of a cluster with at least three members");
     return wanted;
@@ -85,9 +85,9 @@ Outcome<void> plan_upgrade(UpgradeSession& session) {
   if (!status.healthy())
     return give_up(Exit::refused, "the cluster must be healthy: " + join(status.problems, "; "), "pgdba doctor");
   const auto settings = upgrade_settings(session);
-  if (!settings) return tl::unexpected(settings.error());
+  if (!settings) return std::unexpected(settings.error());
   const auto kept = choose_kept_member(session);
-  if (!kept) return tl::unexpected(kept.error());
+  if (!kept) return std::unexpected(kept.error());
   if (kept->empty() && !options.without_backup && !(session.site.plan && session.site.plan->enabled))
     return give_up(Exit::refused, "with fewer than three members, only a backup allows a return to the old version",
                    "pgdba backup enable --repo DIR   or the same command with --without-backup");
@@ -105,7 +105,7 @@ Outcome<void> plan_upgrade(UpgradeSession& session) {
     session.progress().phase("checking " + member.name);
     const auto checked =
         session.site.run(member, job("check").set("to", record.to).set("bin_dir", bin_dir).set("set", *settings));
-    if (!checked && !checked.error().text.starts_with(member.name + ": ")) return tl::unexpected(checked.error());
+    if (!checked && !checked.error().text.starts_with(member.name + ": ")) return std::unexpected(checked.error());
     if (!checked) {
       failures[checked.error().text.substr(member.name.size() + 2)].push_back(member.name);
       continue;
@@ -136,16 +136,16 @@ Outcome<void> start_upgrade(UpgradeSession& session) {
   const MemberSight& leader = *session.status().find(record.source);
   session.progress().phase(fmt::format("preparing PostgreSQL {}", record.to));
   const auto prepared = session.site.run(leader, order);
-  if (!prepared) return tl::unexpected(prepared.error());
+  if (!prepared) return std::unexpected(prepared.error());
   session.add_warnings(*prepared);
   record.new_system = prepared->text("new_system");
   for (const MemberSight& member : session.status().members) {
     if (member.name == leader.name) continue;
     const auto done = session.site.run(member, order);
-    if (!done) return tl::unexpected(done.error());
+    if (!done) return std::unexpected(done.error());
     session.add_warnings(*done);
   }
-  return session.site.run(leader, job("start").set("record", wire::json_of(record))).map([](const JsonValue&) {});
+  return session.site.run(leader, job("start").set("record", wire::json_of(record))).transform([](const JsonValue&) {});
 }
 
 }  // namespace pgdba::ops

@@ -38,9 +38,9 @@ bool awaits_synchronous_standby(const Sight& status, const wire::JsonValue& conf
 
 Outcome<void> UpgradeSession::request(const std::string& member, const char* kind) {
   const auto found = site.action->member(member);
-  if (!found) return tl::unexpected(found.error());
+  if (!found) return std::unexpected(found.error());
   const auto state = site.run(**found, job(kind).set("id", record.id));
-  if (!state) return tl::unexpected(state.error());
+  if (!state) return std::unexpected(state.error());
   if (auto current = wire::upgrade_of((*state)["record"])) record = std::move(*current);
   return {};
 }
@@ -105,7 +105,7 @@ Outcome<void> UpgradeSession::take_backup(bool full) {
   backup.target = options.target;
   backup.full = full;
   backup.on_backup = [&](const auto&) { progress().phase("the backup is complete"); };
-  return backup_now(site.action->context, backup).map([](Exit) {});
+  return backup_now(site.action->context, backup).transform([](Exit) {});
 }
 
 Outcome<void> UpgradeSession::back_up_if_enabled(bool full) {

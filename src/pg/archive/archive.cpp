@@ -240,7 +240,7 @@ Task<Result<void>> Server::keep_unarchived(NextUse next, BootTime deadline) {
   if (mode == "off" || (mode == "always" && next == NextUse::read)) co_return Result<void>{};
   std::function<Result<void>()> set_aside = [layout, next, names]() -> Result<void> {
     auto done = set_wal_aside(layout, next);
-    if (!done) return tl::unexpected(done.error());
+    if (!done) return std::unexpected(done.error());
     *names = std::move(*done);
     return {};
   };
@@ -249,7 +249,7 @@ Task<Result<void>> Server::keep_unarchived(NextUse next, BootTime deadline) {
     log::info(kLog, "saved {} files for archiving by this agent, from {} to {}", names->size(), names->front(),
               names->back());
   if (on_set_aside) on_set_aside();
-  if (!done) co_return tl::unexpected(std::move(done.error()).context("while saving unarchived WAL"));
+  if (!done) co_return std::unexpected(std::move(done.error()).context("while saving unarchived WAL"));
   co_return Result<void>{};
 }
 
@@ -270,10 +270,10 @@ Task<void> Archiver::archive_demoted_wal() {
   auto name = std::make_shared<std::string>();
   std::function<Result<void>()> set_aside = [layout, control = *control, end = *end, name]() -> Result<void> {
     auto last = set_last_segment_aside(layout, control, end);
-    if (!last) return tl::unexpected(last.error());
+    if (!last) return std::unexpected(last.error());
     *name = std::move(*last);
     // The earlier segments must be in the queue as well, so that they are archived first.
-    return name->empty() ? Result<void>() : set_wal_aside(layout, NextUse::read).map([](const auto&) {});
+    return name->empty() ? Result<void>() : set_wal_aside(layout, NextUse::read).transform([](const auto&) {});
   };
   const auto done = co_await server_.on_files(set_aside);
   due_.notify();
@@ -315,13 +315,13 @@ Task<Result<void>> Archiver::run_command(std::string name, std::string command) 
   spec.append_to = last_words(layout);
   ::unlink(spec.append_to.c_str());
   auto child = net::Process::start(server_.loop(), std::move(spec));
-  if (!child) co_return tl::unexpected(child.error());
+  if (!child) co_return std::unexpected(child.error());
   (*child)->detach();
   (void)os::write_durably(last_child(layout), fmt::format("{} {}\n", (*child)->pid(), (*child)->start_time()));
   auto ended = co_await (*child)->wait(server_.loop().after(kOneCommand));
   if (!ended) {
     (void)(*child)->kill_group(SIGKILL);
-    co_return tl::unexpected(ended.error());
+    co_return std::unexpected(ended.error());
   }
   if (ended->success()) co_return Result<void>{};
   const std::string words = os::read_data_file(last_words(layout)).value_or("");

@@ -60,7 +60,7 @@ bool stands_for(const Layout& layout, const std::string& wal, const std::string&
 Result<void> stand_in(const std::string& wal, const std::string& target) {
   const std::string draft = wal + ".pgdba-tmp";
   ::unlink(draft.c_str());
-  if (::symlink(target.c_str(), draft.c_str()) != 0) return tl::unexpected(archive_error("create", draft));
+  if (::symlink(target.c_str(), draft.c_str()) != 0) return std::unexpected(archive_error("create", draft));
   return os::rename_durably(draft, wal);
 }
 
@@ -122,11 +122,11 @@ Result<std::vector<std::string>> set_wal_aside(const Layout& layout, NextUse nex
   std::vector<std::string> done;
   for (const std::string& name : names) {
     if (!os::target_exists(layout.in_data("pg_wal/" + name))) continue;  // PostgreSQL forgets such a mark, too
-    if (auto kept = set_one_aside(layout, name, next); !kept) return tl::unexpected(kept.error());
+    if (auto kept = set_one_aside(layout, name, next); !kept) return std::unexpected(kept.error());
     done.push_back(name);
   }
   if (next == NextUse::written) {
-    if (auto back = put_wal_back(layout); !back) return tl::unexpected(back.error());
+    if (auto back = put_wal_back(layout); !back) return std::unexpected(back.error());
   }
   return done;
 }

@@ -106,7 +106,7 @@ Result<void> remove_archive_overrides(const Layout& layout) {
   const std::vector<std::string> names = archive_overrides(layout);
   if (names.empty()) return {};
   const auto text = os::read_data_file(layout.auto_conf());
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   std::string kept;
   for (const std::string& line : split(trim(*text), '\n')) {
     if (std::ranges::none_of(names, [&](const std::string& name) { return setting_in(line, name).has_value(); }))

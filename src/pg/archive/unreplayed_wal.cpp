@@ -57,7 +57,7 @@ Task<Result<std::string>> find_unreplayed_wal(Server& server, model::Position re
                        !(name.ends_with(".history") && is_history_stub(copy)) &&
                        !(partly_replayed && is_fully_replayed(copy, replayed, segment_size));
     ::unlink(copy.c_str());
-    if (!ran) co_return tl::unexpected(ran.error());
+    if (!ran) co_return std::unexpected(ran.error());
     if (found) co_return name;
   }
   co_return std::string();

@@ -22,7 +22,7 @@ Task<Result<void>> Server::check_inputs(BootTime deadline) {
     std::map<std::string, RoleInputs> asked = inputs_.roles, good = asked;
     for (auto& role : good) {
       auto checked = co_await check_parameters(loop_, install_, settings_.layout.run_dir, role.second.parameters, deadline);
-      if (!checked) co_return tl::unexpected(checked.error());
+      if (!checked) co_return std::unexpected(checked.error());
       role.second.parameters = std::move(checked->good);
     }
     checked_roles_ = std::move(asked);
@@ -31,7 +31,7 @@ Task<Result<void>> Server::check_inputs(BootTime deadline) {
   while (!checked_ || *checked_ != inputs_.parameters) {
     const std::map<std::string, std::string> asked = inputs_.parameters;  // others may be set meanwhile
     auto checked = co_await check_parameters(loop_, install_, settings_.layout.run_dir, asked, deadline);
-    if (!checked) co_return tl::unexpected(checked.error());
+    if (!checked) co_return std::unexpected(checked.error());
     good_ = std::move(*checked);
     checked_ = asked;
   }
@@ -41,7 +41,7 @@ Task<Result<void>> Server::check_inputs(BootTime deadline) {
 Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
   if (config.sync_names.kind == model::SyncNames::Kind::none && config.term == 0) had_no_sync_names_ = true;
   if (postmaster_elsewhere(settings_.layout)) co_return co_await apply_elsewhere(*this, std::move(config), deadline);
-  if (auto checked = co_await check_inputs(deadline); !checked) co_return tl::unexpected(checked.error());
+  if (auto checked = co_await check_inputs(deadline); !checked) co_return std::unexpected(checked.error());
   FileInputs inputs = inputs_;
   inputs.parameters = good_.good;
   inputs.roles = good_roles_;
@@ -59,7 +59,7 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
       }
     }
     auto done = write_files(settings, inputs, config, install);
-    if (!done) return tl::unexpected(done.error());
+    if (!done) return std::unexpected(done.error());
     *written = std::move(*done);
     return {};
   };
@@ -68,7 +68,7 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
   if (db_ && db_->is_open()) {
     if (auto idle = co_await db_->query("SELECT 1", {}, deadline); !idle) db_.reset();
   }
-  if (auto done = co_await on_files(write); !done) co_return tl::unexpected(done.error());
+  if (auto done = co_await on_files(write); !done) co_return std::unexpected(done.error());
   needs_agent_role_ = written->needs_agent_role;
   Applied out;
   out.warnings = good_.warnings;
@@ -81,11 +81,11 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
   if (::kill(*postmaster, SIGHUP) != 0) co_return out;
   if (file->status != "ready") co_return out;
   if (written->auto_conf_changed) db_.reset();  // an existing backend can show this generation before the reload
-  if (auto confirmed = co_await confirm_reload(written->generation, deadline); !confirmed) co_return tl::unexpected(confirmed.error());
+  if (auto confirmed = co_await confirm_reload(written->generation, deadline); !confirmed) co_return std::unexpected(confirmed.error());
   out.loaded = true;
   if (config.upstream == model::PgConfig::Upstream::frozen && pg_has(install_.major(), PgFeature::restore_command_reload)) {
     if (auto free = co_await unblock_freeze(config.freeze_nonce, std::min(deadline, loop_.after(300ms))); !free)
-      co_return tl::unexpected(free.error());
+      co_return std::unexpected(free.error());
   }
   co_return out;
 }
@@ -99,10 +99,10 @@ Task<Result<void>> Server::confirm_reload(std::string generation, BootTime deadl
   for (BootTime patience = loop_.after(kBackendIsTold);;) {
     const bool kept = db_ && db_->is_open();
     auto seen = co_await query("SELECT current_setting('pgdba.config_generation', true)", {}, deadline);
-    if (!seen && (!kept || seen.error().code == Errc::timeout)) co_return tl::unexpected(std::move(seen.error()).context("while confirming a reload"));
+    if (!seen && (!kept || seen.error().code == Errc::timeout)) co_return std::unexpected(std::move(seen.error()).context("while confirming a reload"));
     if (seen && seen->text(0, 0).value_or("") == generation) break;
     if (seen && !seen->text(0, 0)) co_return fail(Errc::conflict, "PostgreSQL was started outside pgdba and does not read pgdba.ha.conf");
-    if (seen && loop_.now() + 5ms >= deadline) co_return tl::unexpected(co_await why_not_loaded());
+    if (seen && loop_.now() + 5ms >= deadline) co_return std::unexpected(co_await why_not_loaded());
     if (!seen || loop_.now() >= patience) {
       db_.reset();
       patience = loop_.after(kBackendIsTold);
@@ -110,7 +110,7 @@ Task<Result<void>> Server::confirm_reload(std::string generation, BootTime deadl
     co_await loop_.sleep_for(1ms);
   }
   auto rules = co_await query(std::string(kWrongRules), {}, deadline);
-  if (!rules) co_return tl::unexpected(std::move(rules.error()).context("while confirming a reload"));
+  if (!rules) co_return std::unexpected(std::move(rules.error()).context("while confirming a reload"));
   if (auto wrong = rules->text(0, 0)) co_return fail(Errc::invalid, fmt::format("PostgreSQL rejected pg_hba.conf: {}", *wrong));
   confirmed_generation_ = generation;
   co_return Result<void>{};
@@ -141,7 +141,7 @@ Task<Result<void>> Server::unblock_freeze(std::string nonce, BootTime deadline) 
     }
     const ReplayUnblocking how{.ends_pause = true, .cancels_queries = round == 0};
     auto in_recovery = co_await unblock_replay(how, deadline);
-    if (!in_recovery && in_recovery.error().code != Errc::timeout) co_return tl::unexpected(in_recovery.error());
+    if (!in_recovery && in_recovery.error().code != Errc::timeout) co_return std::unexpected(in_recovery.error());
     if (!in_recovery.value_or(false)) co_return Result<void>{};
     co_await loop_.sleep_for(5ms);
   }

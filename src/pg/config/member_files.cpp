@@ -74,7 +74,7 @@ Result<std::vector<std::string>> prepare_included_files(const Settings& settings
     const auto written = create_named_base(settings, name).and_then([&] {
       return os::write_if_different(layout.in_data(name + ".conf"), kForwardingConf);
     });
-    if (!written) return tl::unexpected(written.error());
+    if (!written) return std::unexpected(written.error());
   }
   std::vector<std::string> warnings;
   if (inputs.custom_conf.empty()) return warnings;
@@ -92,7 +92,7 @@ Result<std::vector<std::string>> prepare_included_files(const Settings& settings
 
 Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& inputs, bool emptied) {
   const auto existing = os::read_data_file(layout.ident_conf());
-  if (!existing && existing.error().code != Errc::not_found) return tl::unexpected(existing.error());
+  if (!existing && existing.error().code != Errc::not_found) return std::unexpected(existing.error());
   std::string text = existing.value_or("");
   const std::string base = layout.in_data("pg_ident.base.conf");
   const bool has_base = os::target_exists(base);
@@ -100,8 +100,8 @@ Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& i
   if (!inputs.pg_ident.empty()) {
     // A general list replaces the original mappings, which must not return when that list is removed.
     if (auto moved = has_base ? os::rename_durably(base, base + ".old") : Result<void>(); !moved)
-      return tl::unexpected(moved.error());
-    return forget_ident_copy(layout).map([&] { return text; });
+      return std::unexpected(moved.error());
+    return forget_ident_copy(layout).transform([&] { return text; });
   }
   // Without a list for the current role the two files are copies. An edit of the base file takes precedence.
   const std::string last_copy = layout.in_state(kLastIdentCopy);
@@ -115,8 +115,8 @@ Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& i
   }
   if (emptied && is_our_conf(text)) text.clear();
   if (!by_role && !has_base) return text;
-  if (auto kept = os::write_if_different(base, text); !kept) return tl::unexpected(kept.error());
-  if (auto kept = os::write_if_different(last_copy, text); !kept) return tl::unexpected(kept.error());
+  if (auto kept = os::write_if_different(base, text); !kept) return std::unexpected(kept.error());
+  if (auto kept = os::write_if_different(last_copy, text); !kept) return std::unexpected(kept.error());
   return text;
 }
 

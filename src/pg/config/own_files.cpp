@@ -77,7 +77,7 @@ Result<void> append_directory(std::string& out, const std::string& directory, in
 Result<void> append_file(std::string& out, const std::string& path, int depth) {
   if (depth > kDeepest) return fail(Errc::invalid, fmt::format("{}: include nesting depth exceeds {}", path, kDeepest));
   auto text = os::read_data_file(path);
-  if (!text) return tl::unexpected(std::move(text.error()).context(fmt::format("while reading {}", path)));
+  if (!text) return std::unexpected(std::move(text.error()).context(fmt::format("while reading {}", path)));
   for (const std::string& line : split(*text, '\n')) {
     auto setting = parse_assignment(line);
     if (!setting || !setting->name.starts_with("include")) {
@@ -99,9 +99,9 @@ Result<void> take(const std::string& from, const std::string& to, const std::str
   auto there = os::read_data_file(to);
   if (there && !there->starts_with(kTaken)) return {};  // a member's, or another agent's
   auto text = with_includes(from);
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   auto written = os::write_if_different(to, fmt::format("{}{}\n{}{}", kTaken, from, *text, more));
-  if (!written) return tl::unexpected(written.error());
+  if (!written) return std::unexpected(written.error());
   return {};
 }
 
@@ -122,7 +122,7 @@ std::optional<std::string> setting_in(std::string_view text, std::string_view na
 
 Result<std::string> with_includes(const std::string& path) {
   std::string out;
-  if (auto done = append_file(out, path, 0); !done) return tl::unexpected(done.error());
+  if (auto done = append_file(out, path, 0); !done) return std::unexpected(done.error());
   return out;
 }
 

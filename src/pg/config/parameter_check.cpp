@@ -66,11 +66,11 @@ class ParameterCheck {
   Task<Result<CheckedParameters>> run() {
     for (;;) {
       const auto errors = co_await errors_of_first(unchecked_.size());
-      if (!errors) co_return tl::unexpected(errors.error());
+      if (!errors) co_return std::unexpected(errors.error());
       if (errors->empty()) break;
       if (remove_named(*errors)) continue;
       const auto removed = co_await remove_unnamed(errors->front());
-      if (!removed) co_return tl::unexpected(removed.error());
+      if (!removed) co_return std::unexpected(removed.error());
       if (!*removed) break;
     }
     checked_.good.merge(unchecked_);
@@ -88,7 +88,7 @@ class ParameterCheck {
     spec.env = {{"LC_ALL", "C"}};
     spec.capture_bytes = kLongestReport;
     auto ran = co_await net::run_process(loop_, std::move(spec), deadline_);
-    if (!ran) co_return tl::unexpected(std::move(ran.error()).context("while checking parameters"));
+    if (!ran) co_return std::unexpected(std::move(ran.error()).context("while checking parameters"));
     co_return ran->status.success() ? Messages() : error_messages(*ran);
   }
 
@@ -113,7 +113,7 @@ class ParameterCheck {
     while (low < high) {
       const size_t middle = (low + high) / 2;
       const auto errors = co_await errors_of_first(middle);
-      if (!errors) co_return tl::unexpected(errors.error());
+      if (!errors) co_return std::unexpected(errors.error());
       if (errors->empty()) {
         low = middle + 1;
       } else {

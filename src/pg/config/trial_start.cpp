@@ -117,7 +117,7 @@ Result<void> create_scratch(const Trial& trial) {
 }
 
 Result<TrialFacts> prepare_trial(const Trial& trial) {
-  if (auto created = create_scratch(trial); !created) return tl::unexpected(created.error());
+  if (auto created = create_scratch(trial); !created) return std::unexpected(created.error());
   TrialFacts facts;
   facts.values = effective_values(trial.layout, trial.inputs);
   facts.meminfo = os::read_data_file("/proc/meminfo").value_or("");
@@ -161,7 +161,7 @@ net::ProcessSpec trial_command(const Trial& trial, const SettingValues& values, 
 
 Task<Result<TrialRun>> run_postmaster(net::Loop& loop, net::ProcessSpec spec, BootTime deadline) {
   auto ran = co_await net::run_process(loop, std::move(spec), deadline);
-  if (!ran) co_return tl::unexpected(ran.error());
+  if (!ran) co_return std::unexpected(ran.error());
   const std::string_view output = trim(ran->output);
   TrialRun run;
   if (ran->status.success()) {
@@ -246,7 +246,7 @@ Task<TrialResult> try_late_libraries(net::Loop& loop, Trial trial, SettingValues
   if (libraries.size() == preloaded) co_return std::optional<SettingFault>();
   net::ProcessSpec command = trial_command(trial, values, fmt::format("\"{}\"", join(libraries, "\",\"")));
   auto run = co_await run_postmaster(loop, std::move(command), deadline);
-  if (!run) co_return tl::unexpected(run.error());
+  if (!run) co_return std::unexpected(run.error());
   auto fault = find_library_fault(run->fatal, values,
                                   {"session_preload_libraries", "local_preload_libraries", "archive_library"});
   if (fault) {
@@ -259,7 +259,7 @@ Task<TrialResult> try_late_libraries(net::Loop& loop, Trial trial, SettingValues
 Task<TrialResult> run_trial(net::Loop& loop, Trial trial, TrialFacts facts, BootTime deadline) {
   net::ProcessSpec command = trial_command(trial, facts.values, "");
   auto run = co_await run_postmaster(loop, std::move(command), deadline);
-  if (!run) co_return tl::unexpected(run.error());
+  if (!run) co_return std::unexpected(run.error());
   if (!run->fatal.empty()) {
     auto fault = find_library_fault(run->fatal, facts.values, {"shared_preload_libraries"});
     if (!fault) fault = SettingFault{"", setting_named_by(run->fatal, facts.values)};
@@ -299,7 +299,7 @@ Task<Result<std::optional<SettingFault>>> try_settings(net::Loop& loop, Trial tr
     return std::filesystem::remove_all(scratch, ignored) > 0;
   };
   auto facts = co_await loop.offload(prepare);
-  if (!facts) co_return tl::unexpected(facts.error());
+  if (!facts) co_return std::unexpected(facts.error());
   TrialResult result = co_await run_trial(loop, std::move(trial), std::move(*facts), deadline);
   (void)co_await loop.offload(remove);
   co_return result;

@@ -49,10 +49,10 @@ Result<std::vector<std::string>> first_hba(const Layout& layout) {
   auto there = os::read_data_file(layout.hba_conf());
   if (!os::target_exists(base)) {
     if (auto kept = os::write_durably(base, there && !is_our_hba(*there) ? *there : ""); !kept)
-      return tl::unexpected(kept.error());
+      return std::unexpected(kept.error());
   }
   auto text = os::read_data_file(base);
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   return split(*text, '\n');
 }
 
@@ -92,22 +92,22 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   // Somebody's server gets our files for the first time: its own rules are kept for its way back.
   const bool found = !os::target_exists(layout.base_conf()) && !os::target_exists(layout.initdb_mark()) && !os::target_exists(layout.unusable_mark());
   const auto problems = prepare_included_files(settings, inputs);
-  if (!problems) return tl::unexpected(problems.error());
+  if (!problems) return std::unexpected(problems.error());
   const bool emptied_ident_list = std::erase(inputs.pg_ident, kEmptiedIdentList) > 0;
   const bool empty_ident_list = emptied_ident_list || std::erase(inputs.pg_ident, kEmptyIdentList) > 0;
   const auto ident = unconfigured_ident(layout, inputs, emptied_ident_list);
   const bool keeps_hba = inputs.pg_hba.empty();  // at least for the roles without a list
   const FileInputs of_all_roles = inputs;
   inputs = inputs_for_role(std::move(inputs), role_of_config(config));
-  if (!ident && (inputs.pg_ident.empty() || !inputs.roles.empty())) return tl::unexpected(ident.error());
+  if (!ident && (inputs.pg_ident.empty() || !inputs.roles.empty())) return std::unexpected(ident.error());
   if (keeps_hba || found) {
     auto lines = first_hba(layout);
-    if (!lines) return tl::unexpected(lines.error());
+    if (!lines) return std::unexpected(lines.error());
     if (inputs.pg_hba.empty()) inputs.pg_hba = std::move(*lines);
   }
   const std::string peer_user = settings.use_peer ? os::user_name(::geteuid()) : "";
   auto marks = recent_timeline_nonces(layout);
-  if (!marks) return tl::unexpected(marks.error());
+  if (!marks) return std::unexpected(marks.error());
   inputs.timeline_marks = std::move(*marks);
   inputs.wal_space_is_low = space_is_low(layout.in_data("pg_wal"));
   RenderedFiles files = render(settings, inputs, config, install, peer_user);
@@ -120,10 +120,10 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   out.generation = files.generation;
   out.warnings = std::move(files.warnings);
   out.warnings.insert(out.warnings.end(), problems->begin(), problems->end());
-  if (auto kept = keep_base(layout); !kept) return tl::unexpected(kept.error());
+  if (auto kept = keep_base(layout); !kept) return std::unexpected(kept.error());
   auto write = [&](const std::string& path, const std::string& text) -> Result<void> {
     auto done = os::write_if_different(path, text);
-    if (!done) return tl::unexpected(std::move(done.error()).context("while writing the configuration"));
+    if (!done) return std::unexpected(std::move(done.error()).context("while writing the configuration"));
     out.changed = out.changed || *done;
     out.access_changed = out.access_changed || (*done && (path == layout.live_hba_conf() || path == layout.ident_conf()));
     return {};
@@ -138,21 +138,21 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   order.emplace_back(layout.live_hba_conf(), &files.pg_hba);
   order.emplace_back(layout.ha_conf(), &files.ha_conf);
   const bool serves = config.upstream == PgConfig::Upstream::none && config.term != 0 && !config.gate_closed;
-  if (auto allowed = allow_tablespaces(layout, settings.create_tablespace, !serves); !allowed) return tl::unexpected(allowed.error());
-  if (auto remembered = remember_waldir(layout); !remembered) return tl::unexpected(remembered.error());
+  if (auto allowed = allow_tablespaces(layout, settings.create_tablespace, !serves); !allowed) return std::unexpected(allowed.error());
+  if (auto remembered = remember_waldir(layout); !remembered) return std::unexpected(remembered.error());
   auto cleaned = clean_auto_conf(layout);
-  if (!cleaned) return tl::unexpected(cleaned.error());
+  if (!cleaned) return std::unexpected(cleaned.error());
   out.changed = out.auto_conf_changed = *cleaned;
   for (const auto& [path, text] : order) {
-    if (auto done = write(path, *text); !done) return tl::unexpected(done.error());
+    if (auto done = write(path, *text); !done) return std::unexpected(done.error());
   }
   if (out.access_changed && serves && !settings.create_tablespace) {
     log::info("pg", "CREATE TABLESPACE is disabled (pg_tblspc: Permission denied): all nodes on this host would write to the same directory");
   }
   if (config.upstream != PgConfig::Upstream::none && config.upstream != PgConfig::Upstream::frozen) {
-    if (auto removed = remove_stubs_after_local_wal(layout); !removed) return tl::unexpected(removed.error());
+    if (auto removed = remove_stubs_after_local_wal(layout); !removed) return std::unexpected(removed.error());
   }
-  if (auto dropped = ident ? drop_ident_copy(layout, of_all_roles) : Result<void>(); !dropped) return tl::unexpected(dropped.error());
+  if (auto dropped = ident ? drop_ident_copy(layout, of_all_roles) : Result<void>(); !dropped) return std::unexpected(dropped.error());
   return out;
 }
 
@@ -180,11 +180,11 @@ Result<PgConfig> read_on_disk(const Layout& layout) {
   unknown.gate_closed = false;
   auto conf = os::read_data_file(layout.postgresql_conf());
   if (!conf && conf.error().code == Errc::not_found) return PgConfig{};
-  if (!conf) return tl::unexpected(conf.error());
+  if (!conf) return std::unexpected(conf.error());
   if (!is_our_conf(*conf)) return unknown;
   auto ha = os::read_data_file(layout.ha_conf());
   if (!ha && ha.error().code == Errc::not_found) return PgConfig{};
-  if (!ha) return tl::unexpected(ha.error());
+  if (!ha) return std::unexpected(ha.error());
   auto parsed = ha_config_in(*ha);
   if (!parsed) return unknown;
   auto hba = os::read_data_file(layout.live_hba_conf());
@@ -194,7 +194,7 @@ Result<PgConfig> read_on_disk(const Layout& layout) {
 
 Result<PgConfig> read_ha_config(const Layout& layout) {
   auto ha = os::read_data_file(layout.ha_conf());
-  if (!ha) return tl::unexpected(ha.error());
+  if (!ha) return std::unexpected(ha.error());
   auto config = ha_config_in(*ha);
   if (!config) return fail(Errc::invalid, fmt::format("{} is not in the format that this agent writes", layout.ha_conf()));
   return *config;

@@ -56,14 +56,14 @@ bool is_in_own_lines(const std::string& name) {
 
 Result<void> write_auto_conf(const Layout& layout, const std::string& lines) {
   auto text = os::read_data_file(layout.auto_conf());
-  if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
+  if (!text && text.error().code != Errc::not_found) return std::unexpected(text.error());
   std::string kept;
   for (const std::string& line : split(text.value_or(""), '\n')) {
     const std::string name = lower(trim(line).substr(0, trim(line).find_first_of(" \t=")));
     if (!line.empty() && !is_in_own_lines(name)) kept += line + "\n";
   }
   auto written = os::write_if_different(layout.auto_conf(), kept + lines);
-  if (!written) return tl::unexpected(written.error());
+  if (!written) return std::unexpected(written.error());
   return {};
 }
 
@@ -81,7 +81,7 @@ Result<void> write_behind(const std::string& path, const std::string& text) {
   if (error) return fail(Errc::unavailable, fmt::format("{}: {}", path, error.message()));
   const auto mode = std::filesystem::status(file, error).permissions();
   auto written = os::write_if_different(file, text);
-  if (!written) return tl::unexpected(written.error());
+  if (!written) return std::unexpected(written.error());
   if (*written && !error) std::filesystem::permissions(file, mode, error);
   return {};
 }
@@ -117,7 +117,7 @@ Task<Result<OwnFiles>> files_of_running(Server& server, BootTime deadline) {
       "OR (source = 'command line' AND context <> 'internal')",
       {}, deadline);
   if (!rows)
-    co_return tl::unexpected(
+    co_return std::unexpected(
         std::move(rows.error()).context("while querying the server's configuration file locations"));
   OwnFiles out;
   for (size_t i = 0; i < rows->size(); ++i) {
@@ -140,7 +140,7 @@ Task<Result<OwnFiles>> files_of_running(Server& server, BootTime deadline) {
 
 Task<Result<Applied>> apply_elsewhere(Server& server, model::PgConfig config, BootTime deadline) {
   auto files = co_await files_of_running(server, deadline);
-  if (!files) co_return tl::unexpected(files.error());
+  if (!files) co_return std::unexpected(files.error());
   const Layout layout = server.settings().layout;
   config.gate_closed = false;  // existing clients keep their access
   config.upstream = model::PgConfig::Upstream::none;
@@ -157,14 +157,14 @@ Task<Result<Applied>> apply_elsewhere(Server& server, model::PgConfig config, Bo
     if (auto taken = take_own_files(layout, files); !taken) return taken;
     return write_auto_conf(layout, own_lines(config, made->generation));
   };
-  if (auto written = co_await server.on_files(write); !written) co_return tl::unexpected(written.error());
+  if (auto written = co_await server.on_files(write); !written) co_return std::unexpected(written.error());
   Applied out;
   out.warnings = std::move(made->warnings);
   auto postmaster = living_postmaster(layout);
   if (!postmaster || ::kill(*postmaster, SIGHUP) != 0) co_return out;
   for (;;) {
     auto seen = co_await server.query("SELECT current_setting('pgdba.config_generation', true)", {}, deadline);
-    if (!seen) co_return tl::unexpected(std::move(seen.error()).context("while confirming a reload"));
+    if (!seen) co_return std::unexpected(std::move(seen.error()).context("while confirming a reload"));
     if (seen->text(0, 0).value_or("") == made->generation) break;
     if (server.loop().now() + 5ms >= deadline)
       co_return fail(Errc::timeout, "PostgreSQL has not loaded postgresql.auto.conf in time");
@@ -202,7 +202,7 @@ Task<Result<Attended>> shortcomings(Server& server, BootTime deadline) {
   auto rows = co_await server.query(
       "SELECT name, setting FROM pg_settings WHERE context IN ('postmaster', 'internal') AND unit IS NULL", {},
       deadline);
-  if (!rows) co_return tl::unexpected(std::move(rows.error()));
+  if (!rows) co_return std::unexpected(std::move(rows.error()));
   std::map<std::string, std::string> has;
   for (size_t i = 0; i < rows->size(); ++i)
     has[std::string(rows->text(i, 0).value_or(""))] = std::string(rows->text(i, 1).value_or(""));
@@ -240,17 +240,17 @@ Task<Result<Attended>> shortcomings(Server& server, BootTime deadline) {
 Task<Result<Attended>> attend(Server& server, BootTime deadline) {
   const Layout layout = server.settings().layout;
   auto files = co_await files_of_running(server, deadline);
-  if (!files) co_return tl::unexpected(files.error());
+  if (!files) co_return std::unexpected(files.error());
   std::function<Result<void>()> prepare = [layout, files = *files]() -> Result<void> {
     if (auto marked = os::write_durably(bring_in_mark(layout), files.config_file + "\n"); !marked) return marked;
     return take_own_files(layout, files);
   };
-  if (auto prepared = co_await server.on_files(prepare); !prepared) co_return tl::unexpected(prepared.error());
+  if (auto prepared = co_await server.on_files(prepare); !prepared) co_return std::unexpected(prepared.error());
   auto postmaster = postmaster_elsewhere(layout);
   if (!postmaster) co_return fail(Errc::conflict, "the existing server has exited");
   if (auto launched = server.guard().attend(layout.data_dir, server.settings().log_file, *postmaster); !launched)
-    co_return tl::unexpected(launched.error());
-  if (auto begun = co_await begin_guard(server, deadline); !begun) co_return tl::unexpected(begun.error());
+    co_return std::unexpected(launched.error());
+  if (auto begun = co_await begin_guard(server, deadline); !begun) co_return std::unexpected(begun.error());
   auto lacks = co_await shortcomings(server, deadline);
   co_return lacks ? std::move(*lacks) : Attended();  // the guardian watches, whatever the server answers
 }

@@ -43,13 +43,13 @@ class CloneJob {
   // Nothing is destroyed if the source does not respond or the copy would not fit.
   Task<Result<void>> check_source(std::string conn_url) {
     const auto address = parse_conn_url(conn_url);
-    if (!address) co_return tl::unexpected(address.error());
+    if (!address) co_return std::unexpected(address.error());
     source_ = *address;
     origin_ = fmt::format("{}:{}", address->host, address->port);
     jobs::show(progress_, "querying the source");
     net::Loop& loop = server_.loop();
     auto answer = co_await fetch_history(server_, conn_url, std::min(deadline_, loop.after(5s)));
-    if (!answer) co_return tl::unexpected(std::move(answer.error()).context("the source of the clone"));
+    if (!answer) co_return std::unexpected(std::move(answer.error()).context("the source of the clone"));
     if (plan_.system_id != 0 && plan_.system_id != answer->system_id) {
       co_return fail(Errc::unavailable,
                      fmt::format("the server at {} belongs to a different database system: {}, expected {}", origin_,
@@ -131,7 +131,7 @@ class CloneJob {
     if (method.process) co_return co_await restore(method);
     auto options =
         co_await jobs::take_folders(server_, server_.settings().basebackup_options, data_.tablespaces, deadline_);
-    if (!options) co_return tl::unexpected(options.error());
+    if (!options) co_return std::unexpected(options.error());
     jobs::show(progress_, "pg_basebackup");
     co_return co_await jobs::run_basebackup(server_, *source_, *options, !data_.tablespaces.empty(), progress_,
                                             deadline_);
@@ -148,7 +148,7 @@ class CloneJob {
     if (auto ran = co_await run_method(server_, method.name, *method.process, method.custom, deadline_); !ran)
       co_return ran;
     const auto control = co_await read_control(server_.loop(), server_.install(), layout_.data_dir, deadline_);
-    if (!control) co_return tl::unexpected(control.error());
+    if (!control) co_return std::unexpected(control.error());
     if (plan_.system_id != 0 && control->file.system_id != plan_.system_id) {
       co_return fail(Errc::invalid, fmt::format("{} restored a different database system: {}, expected {}", method.name,
                                                 control->file.system_id, plan_.system_id));

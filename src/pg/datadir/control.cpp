@@ -49,7 +49,7 @@ Result<ControlGlance> glance_at_control(const std::string& data_dir) {
                                       ControlState::shutting_down, ControlState::in_crash_recovery, ControlState::in_archive_recovery,
                                       ControlState::in_production};
   auto text = os::read_data_file(data_dir + "/global/pg_control", 64 << 10);
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   uint32_t state = 0;
   ControlGlance out;
   if (text->size() < kTimeline + sizeof out.timeline) return fail(Errc::invalid, data_dir + "/global/pg_control is too short");
@@ -114,7 +114,7 @@ Task<Result<ControlData>> read_control(net::Loop& loop, const Install& install, 
   spec.argv = {install.program("pg_controldata"), "-D", data_dir};
   spec.env = {{"LC_ALL", "C"}};
   auto ran = co_await net::run_process(loop, std::move(spec), deadline);
-  if (!ran) co_return tl::unexpected(ran.error());
+  if (!ran) co_return std::unexpected(ran.error());
   bool damaged = ran->output.find("CRC") != std::string::npos;  // "WARNING: Calculated CRC checksum does not match …"
   if (!ran->status.success() || damaged)
     co_return fail(Errc::invalid, std::string(trim(std::string_view(ran->output).substr(0, 300))));

@@ -31,7 +31,7 @@ Task<Result<void>> run_bootstrap_method(Server& server, BootstrapMethod method, 
   std::function<Result<void>()> adopt = [layout, recovery,
                                          keep = method.keep_existing_recovery_conf]() -> Result<void> {
     auto restored = take_restored_recovery_settings(layout);
-    if (!restored) return tl::unexpected(restored.error());
+    if (!restored) return std::unexpected(restored.error());
     if (keep) *recovery = merge_recovery_settings(*recovery, std::move(*restored));
     return forget_source_cluster(layout);
   };

@@ -113,7 +113,7 @@ bool is_own(const Layout& layout, const std::string& directory) {
 // The token goes last: a removal that was interrupted can be repeated.
 Result<void> empty_own(const std::string& directory) {
   auto names = names_in(directory);
-  if (!names) return tl::unexpected(names.error());
+  if (!names) return std::unexpected(names.error());
   std::ranges::stable_partition(*names, [](const std::string& name) { return name != kToken; });
   for (const std::string& name : *names) {
     if (!is_of_tablespace(name) && !is_of_wal(name)) continue;
@@ -163,8 +163,8 @@ Result<void> make(const std::string& path) {
 }
 
 Result<std::string> take_own(const std::string& path) {
-  if (auto removed = remove(path); !removed) return tl::unexpected(removed.error());
-  if (auto made = make(path); !made) return tl::unexpected(made.error());
+  if (auto removed = remove(path); !removed) return std::unexpected(removed.error());
+  if (auto made = make(path); !made) return std::unexpected(made.error());
   return path;
 }
 
@@ -213,7 +213,7 @@ Result<std::vector<std::string>> remove_elsewhere(const Layout& layout) {
   for (const Link& link : links_of(layout)) {
     if (!os::target_exists(link.target)) continue;
     if (is_own(layout, link.target)) {
-      if (auto removed = empty_own(link.target); !removed) return tl::unexpected(removed.error());
+      if (auto removed = empty_own(link.target); !removed) return std::unexpected(removed.error());
       const std::string where = real(link.target);
       std::error_code in_use;
       if (where != base_of(where)) fs::remove(where, in_use);  // also created by this member
@@ -246,12 +246,12 @@ std::string describe_left(const std::vector<std::string>& left, bool shared_mach
 Result<std::string> take_folder(const Layout& layout, const std::string& wanted, std::string_view label) {
   const std::string base = base_of(wanted);
   if (is_in_a_server(layout, base)) return take_own(layout.in_state(fmt::format("elsewhere/{}", label)));
-  if (auto made = make(base); !made) return tl::unexpected(made.error());
+  if (auto made = make(base); !made) return std::unexpected(made.error());
   if (is_own(layout, base)) {
-    if (auto removed = empty_own(base); !removed) return tl::unexpected(removed.error());
+    if (auto removed = empty_own(base); !removed) return std::unexpected(removed.error());
   }
   auto names = names_in(base);
-  if (!names) return tl::unexpected(names.error());
+  if (!names) return std::unexpected(names.error());
   if (names->empty()) return base;
   // Preferably beside it, because the owner's pg_rewind treats everything below a directory as the owner's.
   const std::string key = member_key(layout), above = os::folder_of(base);
@@ -290,7 +290,7 @@ Result<std::vector<std::string>> own_elsewhere(const Layout& layout) {
 
 Result<void> remove_wal_files(const std::string& directory) {
   const auto names = names_in(directory);
-  if (!names) return tl::unexpected(names.error());
+  if (!names) return std::unexpected(names.error());
   for (const std::string& name : *names) {
     if (!is_of_wal(name) || name == kToken) continue;
     if (auto removed = remove(fmt::format("{}/{}", directory, name)); !removed) return removed;
@@ -310,7 +310,7 @@ Result<void> remember_waldir(const Layout& layout) {
   for (const Link& link : links_of(layout)) {
     if (!link.wal) continue;
     auto written = os::write_if_different(layout.in_state("waldir"), base_of(link.target) + "\n");
-    if (!written) return tl::unexpected(written.error());
+    if (!written) return std::unexpected(written.error());
   }
   return {};
 }
@@ -369,7 +369,7 @@ Result<std::vector<std::string>> with_own_folders(const Settings& settings, cons
   }
   if (!waldir.empty()) {
     auto taken = take_folder(layout, waldir, "pg_wal");
-    if (!taken) return tl::unexpected(taken.error());
+    if (!taken) return std::unexpected(taken.error());
     out.push_back(std::string(kWalOption) + *taken);
   }
   for (const SourceTablespace& tablespace : tablespaces) {
@@ -378,7 +378,7 @@ Result<std::vector<std::string>> with_own_folders(const Settings& settings, cons
     auto taken = settings.create_tablespace || given != mapped.end()
                      ? take_folder(layout, wanted, tablespace.oid)
                      : take_own(layout.in_state("elsewhere/" + tablespace.oid));
-    if (!taken) return tl::unexpected(taken.error());
+    if (!taken) return std::unexpected(taken.error());
     if (*taken != tablespace.location)
       out.push_back(fmt::format("{}{}={}", kMapOption, escaped(tablespace.location), escaped(*taken)));
   }

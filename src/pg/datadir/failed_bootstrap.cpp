@@ -58,7 +58,7 @@ Result<void> set_wal_aside(const Layout& layout) {
   const fs::path target = fs::read_symlink(link, error);
   if (error) return {};  // a subdirectory of the data directory
   auto now = rename_failed(target, "archive_status");
-  if (!now) return tl::unexpected(now.error());
+  if (!now) return std::unexpected(now.error());
   fs::remove(link, error);
   if (!error) fs::create_symlink(*now, link, error);
   if (error) return fail(Errc::unavailable, fmt::format("cannot change {}: {}", link.string(), error.message()));
@@ -92,18 +92,18 @@ Result<std::string> set_aside(const Layout& layout) {
     const fs::path real =
         fs::canonical(layout.data_dir, error);  // the data directory may be a link to another disk, and stays one
     auto renamed =
-        wal ? rename_failed(error ? fs::path(layout.data_dir) : real, "PG_VERSION") : tl::unexpected(wal.error());
+        wal ? rename_failed(error ? fs::path(layout.data_dir) : real, "PG_VERSION") : std::unexpected(wal.error());
     if (renamed && !error && real != layout.data_dir) ::mkdir(real.c_str(), 0700);
     now = renamed.value_or(layout.data_dir);
     auto marked =
         renamed ? os::fsync_folder(os::folder_of(layout.data_dir)) : mark_unusable(layout, "its bootstrap failed");
     if (marked && renamed) marked = clear_unusable(layout);
-    if (!marked) return tl::unexpected(marked.error());
+    if (!marked) return std::unexpected(marked.error());
   }
   for (const char* file : {"post_bootstrap", "cluster.json"}) {  // these describe a cluster that was never created
-    if (auto removed = os::remove_durably(layout.in_state(file)); !removed) return tl::unexpected(removed.error());
+    if (auto removed = os::remove_durably(layout.in_state(file)); !removed) return std::unexpected(removed.error());
   }
-  if (auto removed = os::remove_durably(mark_of(layout)); !removed) return tl::unexpected(removed.error());
+  if (auto removed = os::remove_durably(mark_of(layout)); !removed) return std::unexpected(removed.error());
   return now;
 }
 

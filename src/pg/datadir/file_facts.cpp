@@ -33,10 +33,10 @@ Result<FileFacts> read_files(const Layout& layout, KnownHistories& known) {
     if (::access(path.c_str(), F_OK) != 0 && errno != ENOENT) return os::fail_errno(Errc::unavailable, path);
   }
   auto histories = known.read(layout);
-  if (!histories) return tl::unexpected(histories.error());
+  if (!histories) return std::unexpected(histories.error());
   out.histories = std::move(*histories);
   auto nonces = read_timeline_nonces(layout);
-  if (!nonces) return tl::unexpected(nonces.error());
+  if (!nonces) return std::unexpected(nonces.error());
   out.nonces = std::move(*nonces);
   out.novote = has_novote(layout);
   const FirstData first = first_data(layout);
@@ -47,10 +47,10 @@ Result<FileFacts> read_files(const Layout& layout, KnownHistories& known) {
   out.standby_signal = os::target_exists(layout.standby_signal());
   out.newcomer = look_for_newcomer(layout);
   auto on_disk = out.newcomer.started_elsewhere ? config_elsewhere(layout) : read_on_disk(layout);
-  if (!on_disk) return tl::unexpected(on_disk.error());
+  if (!on_disk) return std::unexpected(on_disk.error());
   out.on_disk = std::move(*on_disk);
   auto why = unusable_why(layout);
-  if (!why) return tl::unexpected(why.error());
+  if (!why) return std::unexpected(why.error());
   struct stat info {};
   if (*why) {
     out.data = model::DataDir::unusable;

@@ -51,7 +51,7 @@ Result<void> may_be_wiped(const Layout& layout) {
   }
   if (error) return fail(Errc::unavailable, fmt::format("cannot read {}: {}", layout.data_dir, error.message()));
   auto why = unusable_why(layout);
-  if (!why) return tl::unexpected(why.error());
+  if (!why) return std::unexpected(why.error());
   if (empty || data_dir_major(layout.data_dir) != 0 || *why) return {};
   return fail(Errc::denied, fmt::format("{} is not empty and is not a PostgreSQL data directory; refusing to delete it",
                                         layout.data_dir));
@@ -73,7 +73,7 @@ Result<void> remove_contents(const fs::path& folder) {
 
 // Of what the data directory leads to by its links, only what is certainly ours goes with it (elsewhere.h).
 Result<std::vector<std::string>> wipe_now(const Layout& layout, const std::string& why) {
-  if (auto may = may_be_wiped(layout); !may) return tl::unexpected(may.error());
+  if (auto may = may_be_wiped(layout); !may) return std::unexpected(may.error());
   if (std::vector<std::string> mounts = mounted_below(layout.data_dir); !mounts.empty()) {
     return fail(Errc::denied, fmt::format("{} is mounted inside the data directory, and pgdba does not delete its "
                                           "contents: mount it elsewhere (for WAL: basebackup option waldir), or unmount "
@@ -86,14 +86,14 @@ Result<std::vector<std::string>> wipe_now(const Layout& layout, const std::strin
     return fail(Errc::denied, fmt::format("{} cannot be removed ({}), and PostgreSQL requires an empty directory: set data_dir to a subdirectory of {}",
                                           layout.in_data("lost+found"), found.message(), layout.data_dir));
   }
-  if (auto marked = mark_unusable(layout, why); !marked) return tl::unexpected(marked.error());
-  if (auto cleared = clear_first_data(layout); !cleared) return tl::unexpected(cleared.error());
-  if (auto remembered = remember_waldir(layout); !remembered) return tl::unexpected(remembered.error());
+  if (auto marked = mark_unusable(layout, why); !marked) return std::unexpected(marked.error());
+  if (auto cleared = clear_first_data(layout); !cleared) return std::unexpected(cleared.error());
+  if (auto remembered = remember_waldir(layout); !remembered) return std::unexpected(remembered.error());
   auto left = remove_elsewhere(layout);
   if (!left) return left;
-  if (auto opened = allow_tablespaces(layout, true, false); !opened) return tl::unexpected(opened.error());
-  if (auto removed = remove_contents(layout.data_dir); !removed) return tl::unexpected(removed.error());
-  if (auto synced = os::fsync_folder(layout.data_dir); !synced) return tl::unexpected(synced.error());
+  if (auto opened = allow_tablespaces(layout, true, false); !opened) return std::unexpected(opened.error());
+  if (auto removed = remove_contents(layout.data_dir); !removed) return std::unexpected(removed.error());
+  if (auto synced = os::fsync_folder(layout.data_dir); !synced) return std::unexpected(synced.error());
   return left;
 }
 
@@ -112,9 +112,9 @@ net::ProcessSpec job_process(const Layout& layout, std::vector<std::string> argv
 Task<Result<void>> run_job(net::Loop& loop, net::ProcessSpec spec, BootTime deadline) {
   std::string program = spec.argv[0];
   auto ran = co_await net::run_process(loop, std::move(spec), deadline);
-  if (!ran) co_return tl::unexpected(ran.error());
+  if (!ran) co_return std::unexpected(ran.error());
   if (!ran->status.success())
-    co_return tl::unexpected(with_output(program.substr(program.rfind('/') + 1), ran->status, ran->output));
+    co_return std::unexpected(with_output(program.substr(program.rfind('/') + 1), ran->status, ran->output));
   co_return Result<void>{};
 }
 
@@ -156,9 +156,9 @@ Task<Result<void>> finish(Server& server, bool novote, BootTime deadline) {
     return remove_history_stubs(layout);
   };
   if (auto tidied = co_await server.on_files(tidy); !tidied) co_return tidied;
-  const model::PgConfig at_rest;  // frozen; named, because g++ 12 destroys an aggregate temporary of a co_await twice
+  const model::PgConfig at_rest;  // frozen
   auto applied = co_await server.apply(at_rest, deadline);
-  if (!applied) co_return tl::unexpected(applied.error());
+  if (!applied) co_return std::unexpected(applied.error());
   std::function<Result<void>()> usable = [layout = server.settings().layout] { return clear_unusable(layout); };
   co_return co_await server.on_files(usable);
 }
@@ -167,7 +167,7 @@ Task<Result<void>> wipe_offloaded(Server& server, std::string why, BootTime dead
   auto left = std::make_shared<std::string>();  // the helper thread may outlive this task
   std::function<Result<void>()> work = [layout = server.settings().layout, shared = !server.settings().create_tablespace, why = std::move(why), left]() -> Result<void> {
     auto wiped = wipe_now(layout, why);
-    if (!wiped) return tl::unexpected(wiped.error());
+    if (!wiped) return std::unexpected(wiped.error());
     *left = describe_left(*wiped, shared);
     return {};
   };
@@ -183,12 +183,12 @@ Task<Result<std::vector<std::string>>> take_folders(Server& server, std::vector<
   std::function<Result<void>()> work = [settings = server.settings(), options = std::move(options), tablespaces = std::move(tablespaces),
                                         taken]() -> Result<void> {
     auto made = with_own_folders(settings, options, tablespaces);
-    if (!made) return tl::unexpected(made.error());
+    if (!made) return std::unexpected(made.error());
     *taken = std::move(*made);
     return {};
   };
   auto done = co_await net::with_deadline(server.loop(), server.on_files(work), deadline);
-  if (!done) co_return tl::unexpected(done.error());
+  if (!done) co_return std::unexpected(done.error());
   co_return *taken;
 }
 
@@ -225,10 +225,10 @@ Task<Result<void>> source_checkpoint(Server& server, HostPort source, uint32_t t
   if (pg_has(server.install().major(), PgFeature::rewind_without_checkpoint)) co_return Result<void>{};
   net::PgConnection db(server.loop());
   auto open = co_await db.connect(source_target(server, source), std::min(deadline, server.loop().after(kSourceTimeout)));
-  if (!open) co_return tl::unexpected(std::move(open.error()).context("the source of the rewind"));
+  if (!open) co_return std::unexpected(std::move(open.error()).context("the source of the rewind"));
   for (;;) {
     auto rows = co_await db.query("SELECT timeline_id FROM pg_control_checkpoint()", {}, std::min(deadline, server.loop().after(kSourceTimeout)));
-    if (!rows) co_return tl::unexpected(std::move(rows.error()).context("the source of the rewind"));
+    if (!rows) co_return std::unexpected(std::move(rows.error()).context("the source of the rewind"));
     if (rows->integer(0, "timeline_id").value_or(0) >= timeline) co_return Result<void>{};
     if (server.loop().now() >= deadline)
       co_return fail(Errc::unavailable, "the source has not completed a checkpoint since its promotion");
@@ -274,14 +274,14 @@ Task<Result<void>> run_basebackup(Server& server, HostPort source, std::vector<s
   copy.wal_directory = settings.layout.in_data("pg_wal");
   copy.progress = progress;
   auto copied = co_await run_transfer(server.loop(), std::move(copy), deadline);
-  if (!copied) co_return tl::unexpected(std::move(copied.error()));
+  if (!copied) co_return std::unexpected(std::move(copied.error()));
   co_return Result<void>{};
 }
 
 // pg_rewind reads restore_command from the data directory's files. The next apply() or start() removes the line again.
 Result<void> offer_restore_command(const Layout& layout, const std::string& command) {
   auto text = os::read_data_file(layout.auto_conf());
-  if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
+  if (!text && text.error().code != Errc::not_found) return std::unexpected(text.error());
   return os::write_durably(layout.auto_conf(), text.value_or("") + "\n" + setting_line("restore_command", command));
 }
 
@@ -293,12 +293,12 @@ Task<Result<void>> rehearse_rewind(Server& server, Transfer rehearsal, const Ups
     bool unreachable = ran.error().text.find("connection to server") != std::string::npos ||
                        ran.error().text.find("could not connect") != std::string::npos;
     if (unreachable) co_return fail(Errc::unavailable, ran.error().text);
-    co_return tl::unexpected(std::move(ran.error()));
+    co_return std::unexpected(std::move(ran.error()));
   }
   if (ran->find("no rewind required") != std::string::npos) {
     // It compares timeline numbers; whether our WAL leaves the source's history we can tell ourselves (R3).
     auto end = co_await server.find_end_of_wal(deadline);
-    if (!end) co_return tl::unexpected(end.error());
+    if (!end) co_return std::unexpected(end.error());
     auto leaves = answer.ends.find(end->timeline);
     bool fits = end->timeline == answer.timeline || (leaves != answer.ends.end() && end->lsn <= leaves->second);
     if (!fits)
@@ -316,7 +316,7 @@ Task<Result<void>> run_initdb(Server& server, Progress* progress, BootTime deadl
   std::vector<std::string> argv{server.install().program("initdb"), "--pgdata=" + layout.data_dir, "--no-sync",
                                 "--username=" + settings.superuser.user};
   auto own = co_await take_folders(server, settings.initdb_options, {}, deadline);
-  if (!own) co_return tl::unexpected(own.error());
+  if (!own) co_return std::unexpected(own.error());
   const std::vector<std::string>& options = *own;
   if (given(options, "--encoding").empty() && given(options, "-E").empty()) argv.push_back("--encoding=UTF8");
   if (given(options, "--locale").empty() && given(options, "--no-locale").empty()) argv.push_back("--locale=C.UTF-8");
@@ -348,7 +348,7 @@ Task<Result<void>> init_db(Server& server, Progress* progress, BootTime deadline
   if (auto stopped = co_await stop_method_processes(server); !stopped) co_return stopped;
   if (auto stopped = co_await server.make_sure_stopped(deadline); !stopped) co_return stopped;
   auto why = unusable_why(layout);
-  if (!why) co_return tl::unexpected(why.error());
+  if (!why) co_return std::unexpected(why.error());
   if (data_dir_major(layout.data_dir) != 0 && !*why)
     co_return fail(Errc::conflict, fmt::format("{} already contains a data directory", layout.data_dir));
   show(progress, "wiping");
@@ -362,7 +362,7 @@ Task<Result<void>> init_db(Server& server, Progress* progress, BootTime deadline
   show(progress, "configuring");
   // Until the mark `unusable` goes this directory may be wiped for that; from then on for this one, which names what is in it.
   auto control = co_await read_control(server.loop(), server.install(), layout.data_dir, deadline);
-  if (!control) co_return tl::unexpected(std::move(control.error()).context("after initdb"));
+  if (!control) co_return std::unexpected(std::move(control.error()).context("after initdb"));
   std::function<Result<void>()> mark = [layout, made = InitdbMark{control->file.system_id, control->file.checkpoint}] { return mark_initdb(layout, made); };
   if (auto marked = co_await server.on_files(mark); !marked) co_return marked;
   co_return co_await finish(server, false, deadline);
@@ -372,34 +372,34 @@ Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progre
   const Settings& settings = server.settings();
   const Layout& layout = settings.layout;
   auto source = parse_conn_url(conn_url);
-  if (!source) co_return tl::unexpected(source.error());
+  if (!source) co_return std::unexpected(source.error());
   Server::JobMark job(server);
   if (auto stopped = co_await server.make_sure_stopped(deadline, NextUse::written); !stopped) co_return stopped;
   auto why = unusable_why(layout);
-  if (!why) co_return tl::unexpected(why.error());
+  if (!why) co_return std::unexpected(why.error());
   if (*why) co_return fail(Errc::invalid, fmt::format("it cannot be rewound: {}", **why));
   auto control = co_await read_control(server.loop(), server.install(), layout.data_dir, deadline);
-  if (!control) co_return tl::unexpected(std::move(control.error()).context("while rewinding"));
+  if (!control) co_return std::unexpected(std::move(control.error()).context("while rewinding"));
   // Also writes the configuration, without which single-user mode does not start.
-  const model::PgConfig at_rest;  // frozen; named, because g++ 12 destroys an aggregate temporary of a co_await twice
+  const model::PgConfig at_rest;  // frozen
   auto applied = co_await server.apply(at_rest, deadline);
-  if (!applied) co_return tl::unexpected(applied.error());
+  if (!applied) co_return std::unexpected(applied.error());
 
   // pg_rewind wants a server that was shut down cleanly. Getting there changes the data, so first: is the source there?
   show(progress, "querying the source");
   auto answer = co_await fetch_history(server, conn_url, std::min(deadline, server.loop().after(5s)));
-  if (!answer) co_return tl::unexpected(std::move(answer.error()).context("the source of the rewind"));
+  if (!answer) co_return std::unexpected(std::move(answer.error()).context("the source of the rewind"));
   if (auto checkpoint = co_await source_checkpoint(server, *source, answer->timeline, progress, deadline); !checkpoint)
     co_return checkpoint;
   const model::ControlState state = control->file.state;
   if (state == model::ControlState::in_archive_recovery) {
     show(progress, "recovery");
     if (auto recovered = co_await recover_standby(server, control->min_recovery, deadline); !recovered)
-      co_return tl::unexpected(std::move(recovered.error()).context("recovery before pg_rewind"));
+      co_return std::unexpected(std::move(recovered.error()).context("recovery before pg_rewind"));
   } else if (state != model::ControlState::shut_down && state != model::ControlState::shut_down_in_recovery) {
     show(progress, "crash recovery");
     if (auto recovered = co_await recover_single_user(server, deadline); !recovered) {
-      co_return tl::unexpected(std::move(recovered.error()).context("crash recovery before pg_rewind"));
+      co_return std::unexpected(std::move(recovered.error()).context("crash recovery before pg_rewind"));
     }
   }
   SecretFile passfile(settings, "rewind.pass");
@@ -424,13 +424,13 @@ Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progre
   auto own = std::make_shared<std::vector<std::string>>();
   std::function<Result<void>()> mark = [layout, own, why = fmt::format("a rewind to {}:{} was interrupted", source->host, source->port)]() -> Result<void> {
     auto folders = own_elsewhere(layout);
-    if (!folders) return tl::unexpected(folders.error());
+    if (!folders) return std::unexpected(folders.error());
     *own = std::move(*folders);
     return mark_unusable(layout, why);
   };
   if (auto marked = co_await server.on_files(mark); !marked) co_return marked;
   show(progress, "pg_rewind");
-  if (auto ran = co_await run_transfer(server.loop(), transfer, deadline); !ran) co_return tl::unexpected(ran.error());
+  if (auto ran = co_await run_transfer(server.loop(), transfer, deadline); !ran) co_return std::unexpected(ran.error());
   std::function<Result<void>()> sign = [layout, own] { return sign_elsewhere(layout, *own); };
   if (auto done = co_await server.on_files(sign); !done) co_return done;
   const History kept{answer->timeline, answer->ends};

@@ -28,7 +28,7 @@ Result<std::optional<std::string>> unusable_why(const Layout& layout) {
   auto text = os::read_data_file(layout.unusable_mark(), 4096);
   if (text) return std::string(trim(*text));
   if (text.error().code == Errc::not_found) return std::nullopt;
-  return tl::unexpected(text.error());
+  return std::unexpected(text.error());
 }
 
 bool has_novote(const Layout& layout) {
@@ -98,14 +98,14 @@ FirstData first_data(const Layout& layout) {
 
 Result<std::map<uint32_t, std::string>> read_timeline_nonces(const Layout& layout) {
   auto text = os::read_data_file(layout.timelines_file(), 4 << 20);
-  if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
+  if (!text && text.error().code != Errc::not_found) return std::unexpected(text.error());
   return parse_timeline_nonces(text.value_or(""), '\n');
 }
 
 Result<std::string> recent_timeline_nonces(const Layout& layout) {
   constexpr size_t kRecent = 64;
   auto all = read_timeline_nonces(layout);
-  if (!all) return tl::unexpected(all.error());
+  if (!all) return std::unexpected(all.error());
   std::vector<std::string> entries;
   for (auto it = all->rbegin(); it != all->rend() && entries.size() < kRecent; ++it) entries.push_back(fmt::format("{} {}", it->first, it->second));
   return join(entries, ",");
@@ -126,12 +126,12 @@ Result<void> record_timeline(const Layout& layout, uint32_t timeline, const std:
   if (nonce.empty() || nonce.find_first_of(" \n\t") != std::string::npos)
     return fail(Errc::bug, "a timeline's nonce must be one word");
   auto all = read_timeline_nonces(layout);
-  if (!all) return tl::unexpected(all.error());
+  if (!all) return std::unexpected(all.error());
   (*all)[timeline] = nonce;
   std::string text;
   for (const auto& [number, value] : *all) text += fmt::format("{} {}\n", number, value);
   auto written = os::write_if_different(layout.timelines_file(), text);
-  if (!written) return tl::unexpected(written.error());
+  if (!written) return std::unexpected(written.error());
   return {};
 }
 
@@ -157,7 +157,7 @@ Result<std::optional<model::FreezeRecord>> read_freeze_record(const Layout& layo
   auto text = os::read_data_file(layout.freeze_record(), 65536);
   if (!text) {
     if (text.error().code == Errc::not_found) return std::nullopt;
-    return tl::unexpected(text.error());
+    return std::unexpected(text.error());
   }
   std::vector<std::string> lines = split(*text, '\n');
   auto value = [&](size_t line, std::string_view name) -> std::optional<std::string> {

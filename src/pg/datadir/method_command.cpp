@@ -40,7 +40,7 @@ Task<Result<net::ProcessResult>> run_method_once(Server& server, net::ProcessSpe
   const Layout layout = server.settings().layout;
   process.env.emplace_back(kMethodVariable, layout.state_dir);
   auto ran = co_await net::run_process(server.loop(), std::move(process), deadline);
-  if (auto stopped = co_await stop_method_processes(server); !stopped) co_return tl::unexpected(stopped.error());
+  if (auto stopped = co_await stop_method_processes(server); !stopped) co_return std::unexpected(stopped.error());
   const BootTime limit = server.loop().after(kMethodKillTimeout);
   while (!kill_unguarded(layout)) {
     if (server.loop().now() >= limit) co_return fail(Errc::timeout, "some processes of PostgreSQL cannot be killed");
@@ -73,7 +73,7 @@ Task<Result<void>> stop_method_processes(Server& server) {
   std::function<Result<void>()> stop = [layout = server.settings().layout]() -> Result<void> {
     if (!os::target_exists(layout.unusable_mark())) return {};
     auto killed = os::kill_node({fmt::format("{}={}", kMethodVariable, layout.state_dir), ""}, kMethodKillTimeout);
-    if (!killed) return tl::unexpected(killed.error());
+    if (!killed) return std::unexpected(killed.error());
     return prepare(layout);
   };
   co_return co_await server.on_files(stop);
@@ -98,8 +98,8 @@ Task<Result<void>> run_method(Server& server, std::string name, net::ProcessSpec
       ran = co_await run_method_once(server, process, deadline);
     }
   }
-  if (!ran) co_return tl::unexpected(ran.error());
-  if (!ran->status.success()) co_return tl::unexpected(jobs::with_output(name, ran->status, ran->output));
+  if (!ran) co_return std::unexpected(ran.error());
+  if (!ran->status.success()) co_return std::unexpected(jobs::with_output(name, ran->status, ran->output));
   if (!has_data())
     co_return fail(Errc::invalid, fmt::format("{} did not create a data directory in {}", name, layout.data_dir));
   if (auto found = server.prepare(); !found) co_return fail(Errc::invalid, found.error().text);

@@ -70,7 +70,7 @@ std::string port_obstacle(const model::Newcomer& newcomer, uint16_t configured) 
 
 Result<model::PgConfig> config_applied_elsewhere(const Layout& layout) {
   const auto text = os::read_data_file(layout.auto_conf());
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   if (auto written = parse_ha_config(setting_in(*text, "pgdba.ha_config").value_or(""))) return *written;
   return fail(Errc::not_found, "pgdba has not configured this server");
 }

@@ -102,15 +102,15 @@ class PrivateRecovery {
 
   // Returns true when the server has become a primary, and false when it has exited.
   Task<Result<bool>> run(RecoverySettings recovery, BootTime deadline) {
-    if (auto started = co_await start(recovery, deadline); !started) co_return tl::unexpected(started.error());
+    if (auto started = co_await start(recovery, deadline); !started) co_return std::unexpected(started.error());
     while (server_.loop().now() < deadline) {
       const auto exited = co_await process_->wait(server_.loop().after(100ms));
       read_log();
       if (exited) co_return false;
       if (std::exchange(needs_higher_limits_, false)) {  // the next start takes them from pg_control
         (void)process_->signal(SIGINT);
-        if (auto stopped = co_await process_->wait(deadline); !stopped) co_return tl::unexpected(stopped.error());
-        if (auto started = co_await start(recovery, deadline); !started) co_return tl::unexpected(started.error());
+        if (auto stopped = co_await process_->wait(deadline); !stopped) co_return std::unexpected(stopped.error());
+        if (auto started = co_await start(recovery, deadline); !started) co_return std::unexpected(started.error());
         continue;
       }
       // The pg_control of a backup shows a primary until recovery has begun.
@@ -125,9 +125,9 @@ class PrivateRecovery {
   Task<Result<void>> shut_down(BootTime deadline) {
     (void)process_->signal(SIGINT);
     const auto exited = co_await process_->wait(deadline);
-    if (!exited) co_return tl::unexpected(exited.error());
+    if (!exited) co_return std::unexpected(exited.error());
     read_log();
-    if (!says_shut_down(layout_.data_dir)) co_return tl::unexpected(failure());
+    if (!says_shut_down(layout_.data_dir)) co_return std::unexpected(failure());
     co_return Result<void>{};
   }
 
@@ -141,9 +141,9 @@ class PrivateRecovery {
  private:
   Task<Result<void>> start(RecoverySettings recovery, BootTime deadline) {
     const model::PgConfig at_rest;
-    if (auto applied = co_await server_.apply(at_rest, deadline); !applied) co_return tl::unexpected(applied.error());
+    if (auto applied = co_await server_.apply(at_rest, deadline); !applied) co_return std::unexpected(applied.error());
     auto control = co_await read_control(server_.loop(), server_.install(), layout_.data_dir, deadline);
-    if (!control) co_return tl::unexpected(control.error());
+    if (!control) co_return std::unexpected(control.error());
     std::function<Result<void>()> write = [layout = layout_, inputs = server_.inputs(), recovery] {
       return write_recovery_files(layout, inputs, recovery);
     };
@@ -151,7 +151,7 @@ class PrivateRecovery {
     log_offset_ = size_of(server_.settings().log_file);
     auto process = net::Process::start(server_.loop(),
                                        private_server_process(server_, *control, has_target_action(recovery, "pause")));
-    if (!process) co_return tl::unexpected(process.error());
+    if (!process) co_return std::unexpected(process.error());
     process_ = std::move(*process);
     co_return Result<void>{};
   }
@@ -184,7 +184,7 @@ class PrivateRecovery {
 
 Result<RecoverySettings> take_restored_recovery_settings(const Layout& layout) {
   const auto automatic = os::read_data_file(layout.auto_conf());
-  if (!automatic && automatic.error().code != Errc::not_found) return tl::unexpected(automatic.error());
+  if (!automatic && automatic.error().code != Errc::not_found) return std::unexpected(automatic.error());
   // An included file may exist only on the source's host.
   const std::string main =
       with_includes(layout.postgresql_conf()).value_or(os::read_data_file(layout.postgresql_conf()).value_or(""));
@@ -196,7 +196,7 @@ Result<RecoverySettings> take_restored_recovery_settings(const Layout& layout) {
     std::erase_if(lines, [&](const std::string& line) { return setting_in(line, setting.first).has_value(); });
   }
   if (auto written = os::write_durably(layout.auto_conf(), join(lines, "\n")); !written)
-    return tl::unexpected(written.error());
+    return std::unexpected(written.error());
   if (os::target_exists(layout.in_data("recovery.signal"))) {
     out.try_emplace("recovery_target_timeline", "latest");
   } else if (!os::target_exists(layout.standby_signal())) {
@@ -216,10 +216,10 @@ RecoverySettings merge_recovery_settings(RecoverySettings configured, RecoverySe
 Task<Result<void>> recover_to_primary(Server& server, RecoverySettings recovery, BootTime deadline) {
   PrivateRecovery postgres(server);
   const auto promoted = co_await postgres.run(recovery, deadline);
-  if (!promoted) co_return tl::unexpected(promoted.error());
+  if (!promoted) co_return std::unexpected(promoted.error());
   if (!*promoted && postgres.fatal_message().empty() && has_target_action(recovery, "shutdown"))
     co_return fail(Errc::invalid, "PostgreSQL shut down at the recovery target; set recovery_target_action to promote");
-  if (!*promoted) co_return tl::unexpected(postgres.failure());
+  if (!*promoted) co_return std::unexpected(postgres.failure());
   const auto reset = co_await reset_superuser_password(server, deadline);
   auto stopped = co_await postgres.shut_down(deadline);
   if (reset) co_return stopped;
@@ -234,9 +234,9 @@ Task<Result<void>> replay_archive(Server& server, BootTime deadline) {
   RecoverySettings recovery;
   recovery["recovery_target_lsn"] = "FFFFFFFF/FFFFFFFF";
   const auto promoted = co_await postgres.run(recovery, deadline);
-  if (!promoted) co_return tl::unexpected(promoted.error());
+  if (!promoted) co_return std::unexpected(promoted.error());
   const bool at_end = postgres.fatal_message().find("recovery ended before configured") != std::string::npos;
-  if (*promoted || !at_end) co_return tl::unexpected(postgres.failure());
+  if (*promoted || !at_end) co_return std::unexpected(postgres.failure());
   if (postgres.consistent()) co_return Result<void>{};
   co_return fail(Errc::invalid, "WAL of the backup is missing; check postgresql.recovery_conf.restore_command");
 }

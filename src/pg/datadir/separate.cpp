@@ -68,7 +68,7 @@ Result<void> rewrite_dynamic_config(const Separation& separation) {
   const std::string path = dynamic_config_file(separation.layout);
   auto config = os::read_data_file(path).and_then(wire::parse_json_value);
   if (!config) config = wire::parse_json_value(separation.default_config);
-  if (!config) return tl::unexpected(config.error());
+  if (!config) return std::unexpected(config.error());
   const std::string text = wire::format_json_value(without_inherited_settings(*config), JsonStyle::compact);
   return os::write_durably(path, wire::suspend_strict_default(text));
 }
@@ -81,7 +81,7 @@ Result<void> remove_archive_parameters(const Layout& layout) {
   for (const std::string& file : os::list_folder(layout.data_dir)) {
     if (file != "postgresql.conf" && (!file.ends_with(".base.conf") || file.starts_with("pg_"))) continue;
     const auto text = os::read_data_file(layout.in_data(file));
-    if (!text) return tl::unexpected(text.error());
+    if (!text) return std::unexpected(text.error());
     // Overridden rather than removed, because they can come from an included file.
     const std::string all = with_includes(layout.in_data(file)).value_or(*text);
     std::string overrides;
@@ -140,7 +140,7 @@ Result<std::string> run_postgres_alone(net::Loop& loop, const Separation& separa
   const Layout& layout = separation.layout;
   const BootTime soon = loop.after(30s);
   const auto control = net::run_blocking(loop, read_control(loop, separation.install, layout.data_dir, soon), soon);
-  if (!control) return tl::unexpected(control.error());
+  if (!control) return std::unexpected(control.error());
   const std::string config = find_own_files(layout, "").config_file;
   std::vector<std::string> settings = {"config_file=" + (config.empty() ? "/dev/null" : config),
                                        "data_directory=" + layout.data_dir,
@@ -175,7 +175,7 @@ Result<std::string> run_postgres_alone(net::Loop& loop, const Separation& separa
   const os::ActAsCaller caller;
   const BootTime deadline = loop.after(timeout);
   auto ran = net::run_blocking(loop, net::run_process(loop, std::move(spec), deadline), deadline + 1s);
-  if (!ran) return tl::unexpected(ran.error());
+  if (!ran) return std::unexpected(ran.error());
   if (ran->status.success()) return std::move(ran->output);
   const std::string_view output = trim(ran->output);
   return fail(Errc::invalid, fmt::format("PostgreSQL {}: {}", ran->status.describe(),
@@ -193,7 +193,7 @@ Result<void> promote_alone(net::Loop& loop, const Separation& separation) {
                          "UPDATE pg_catalog.pg_subscription SET subenabled = false WHERE subenabled\n"
                          "SELECT 'enabled=' || count(*) FROM pg_catalog.pg_subscription WHERE subenabled",
                          kSeparationRecovery);
-  if (!output) return tl::unexpected(output.error());
+  if (!output) return std::unexpected(output.error());
   if (output->find("\"enabled=0\"") == std::string::npos || !says_shut_down(layout.data_dir))
     return fail(Errc::invalid, "could not disable the subscriptions: " + *output);
   return os::write_durably(separation_marker(layout), kSeparationPromoted);
@@ -264,7 +264,7 @@ Result<void> check_separation(net::Loop& loop, const Separation& separation) {
     return fail(Errc::invalid,
                 "this backup lacks its WAL; set restore_command in postgresql.auto.conf, create "
                 "recovery.signal, and start the agent");
-  return run_postgres_alone(loop, separation, {"-C", "port"}, "", 30s).map([](const std::string&) {});
+  return run_postgres_alone(loop, separation, {"-C", "port"}, "", 30s).transform([](const std::string&) {});
 }
 
 Result<void> separate(net::Loop& loop, const Separation& separation) {

@@ -79,7 +79,7 @@ Task<bool> waits_outside_transfer(net::Loop& loop, const Transfer& transfer, con
 Task<Result<std::string>> run_transfer(net::Loop& loop, Transfer transfer, BootTime deadline) {
   const std::string name = transfer.program == Transfer::Program::rewind ? "pg_rewind" : "pg_basebackup";
   const auto started = net::Process::start(loop, transfer.process);
-  if (!started) co_return tl::unexpected(started.error());
+  if (!started) co_return std::unexpected(started.error());
   net::Process& child = **started;
   os::ActivityMonitor activity(child.pid());
   BootTime active_at = loop.now();
@@ -90,9 +90,9 @@ Task<Result<std::string>> run_transfer(net::Loop& loop, Transfer transfer, BootT
       transfer.progress->total_kib = copied->total_kib;
     }
     if (exited && exited->success()) co_return child.output();
-    if (exited) co_return tl::unexpected(jobs::with_output(name, *exited, child.output()));
+    if (exited) co_return std::unexpected(jobs::with_output(name, *exited, child.output()));
     if (exited.error().code != Errc::timeout || loop.now() >= deadline)
-      co_return tl::unexpected(std::move(exited.error()).context(name));
+      co_return std::unexpected(std::move(exited.error()).context(name));
     if (activity.poll()) active_at = loop.now();
     if (loop.now() < active_at + transfer.stall_timeout) continue;
     const bool waits = co_await waits_outside_transfer(loop, transfer, child);

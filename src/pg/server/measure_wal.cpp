@@ -39,11 +39,11 @@ Task<Result<WalEnd>> Server::last_record(ControlData control, BootTime deadline)
   std::function<Result<WalEnd>()> find = [layout = settings_.layout, data = control, stop,
                                           known = histories_]() -> Result<WalEnd> {
     auto histories = known->read(layout);
-    if (!histories) return tl::unexpected(histories.error());
+    if (!histories) return std::unexpected(histories.error());
     return find_wal_end(layout, data, (*histories)->all, *stop);
   };
   auto found = co_await net::with_deadline(loop_, loop_.offload(find), deadline);
-  if (!found) co_return tl::unexpected(std::move(found.error()).context("while determining the end of WAL"));
+  if (!found) co_return std::unexpected(std::move(found.error()).context("while determining the end of WAL"));
   co_return *found;
 }
 
@@ -53,11 +53,11 @@ Task<Result<void>> Server::measure_wal(BootTime deadline) {
   // position of those pages that must be in the leader's history (R3).
   if ((found || found.error().code == Errc::invalid) && is_fresh_copy(settings_.layout)) {
     auto control = co_await read_control(loop_, install_, settings_.layout.data_dir, deadline);
-    if (!control) co_return tl::unexpected(control.error());
+    if (!control) co_return std::unexpected(control.error());
     if (control->min_recovery > (found ? found->lsn : Lsn{}))
       found = WalEnd{control->min_recovery_timeline, control->min_recovery, 0};
   }
-  if (!found) co_return tl::unexpected(found.error());
+  if (!found) co_return std::unexpected(found.error());
   if (!found->tail.beyond_gap.empty()) {
     const std::function<Result<void>()> mark = [layout = settings_.layout, files = found->tail.beyond_gap] {
       return mark_gap(layout, files);

@@ -180,14 +180,14 @@ Task<Result<RawAnswers>> Observer::Impl::query(BootTime deadline) {
     in_other_database = server.uses_other_database();
     if (!open) {
       db.reset();
-      co_return tl::unexpected(open.error());
+      co_return std::unexpected(open.error());
     }
     // Planned once: planning it takes longer than running it.
     auto prepared = co_await db->query(
         "PREPARE observe AS " + observation_query(server.install().major(), server.settings()), {}, deadline);
     if (!prepared) {
       db.reset();
-      co_return tl::unexpected(prepared.error());
+      co_return std::unexpected(prepared.error());
     }
     fresh = true;
   }
@@ -195,7 +195,7 @@ Task<Result<RawAnswers>> Observer::Impl::query(BootTime deadline) {
   auto rows = co_await db->query("EXECUTE observe", {}, deadline);
   if (!rows) {
     db.reset();
-    co_return tl::unexpected(rows.error());
+    co_return std::unexpected(rows.error());
   }
   connecting = kConnecting;
   auto raw = read_answers(*rows, asked_at, db->server_version());

@@ -17,7 +17,7 @@ void Server::set_options(Settings from) {
 
 Result<void> Server::set_start_options(const Settings& from) {
   auto found = find_member_install(settings_.layout, from.bin_dir);
-  if (!found) return tl::unexpected(found.error());
+  if (!found) return std::unexpected(found.error());
   install_ = *found;
   settings_.bin_dir = from.bin_dir;
   settings_.database = from.database;

@@ -85,7 +85,7 @@ Task<Result<void>> Server::end_sessions_that_would_not_wait(BootTime deadline) {
   for (const BootTime limit = loop_.after(kCheckpointerAnswers); loop_.now() < deadline;) {
     std::string ends = loop_.now() >= limit ? "true" : "false";
     auto left = co_await query(sql, with(std::move(ends)), deadline);
-    if (!left) co_return tl::unexpected(std::move(left.error()).context("while promoting"));
+    if (!left) co_return std::unexpected(std::move(left.error()).context("while promoting"));
     if (left->integer(0, "sessions") == 0) co_return Result<void>{};
     co_await loop_.sleep_for(2ms);
   }
@@ -107,7 +107,7 @@ Task<void> Server::read_replay_progress(uint32_t timeline, BootTime deadline) {
 Task<Result<void>> Server::leave_recovery(uint32_t timeline, BootTime deadline) {
   co_await read_replay_progress(timeline, deadline);
   auto asked = co_await query("SELECT pg_promote(false)", {}, deadline);
-  if (!asked) co_return tl::unexpected(std::move(asked.error()).context("while promoting"));
+  if (!asked) co_return std::unexpected(std::move(asked.error()).context("while promoting"));
   open_probe_session();
   const BootTime began = loop_.now();
   const Duration timeout = deadline - began;
@@ -124,7 +124,7 @@ Task<Result<void>> Server::leave_recovery(uint32_t timeline, BootTime deadline) 
     }
     co_await loop_.sleep_for(2ms);
     auto state = co_await query("SELECT pg_is_in_recovery(), pg_last_wal_replay_lsn() AS replayed", {}, deadline);
-    if (!state) co_return tl::unexpected(std::move(state.error()).context("while promoting"));
+    if (!state) co_return std::unexpected(std::move(state.error()).context("while promoting"));
     if (state->text(0, 0).value_or("") == "f") co_return Result<void>{};
     if (advance(replayed, state->lsn(0, "replayed"))) deadline = loop_.after(timeout);
   }
@@ -140,7 +140,7 @@ Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, Bo
   wanted.emplace_back(format_sync_names(loaded.sync_names));
   for (int poll = 1;; ++poll) {
     auto state = co_await query(kReadyQuestion, wanted, deadline);
-    if (!state) co_return tl::unexpected(std::move(state.error()).context("while promoting"));
+    if (!state) co_return std::unexpected(std::move(state.error()).context("while promoting"));
     if (state->text(0, 0).value_or("") == "f") co_return Result<void>{};
     const bool in_force = state->text(0, 1).value_or("") == "t";
     if (in_force && timeline != 0 && state->integer(0, "newest").value_or(0) >= timeline)

@@ -19,7 +19,7 @@ Task<Result<bool>> Server::unblock_replay(ReplayUnblocking how, BootTime deadlin
                   "FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup')",
                   how.ends_pause ? paused : "false"),
       {}, deadline);
-  if (!state) co_return tl::unexpected(state.error());
+  if (!state) co_return std::unexpected(state.error());
   if (state->text(0, 0).value_or("") == "primary") co_return false;
   if (state->text(0, 1).value_or("") != "t") co_return true;
   const char* interrupt =
@@ -31,7 +31,7 @@ Task<Result<bool>> Server::unblock_replay(ReplayUnblocking how, BootTime deadlin
                   "AND NOT (application_name LIKE 'pgdba%' AND usename = current_user)",
                   interrupt),
       {}, deadline);
-  if (!interrupted) co_return tl::unexpected(interrupted.error());
+  if (!interrupted) co_return std::unexpected(interrupted.error());
   if (const int64_t count = interrupted->integer(0, "sessions").value_or(0); count > 0)
     log::warning("postgres", "interrupted {} session(s) because a recovery conflict delayed the leader change", count);
   co_return true;

@@ -74,7 +74,7 @@ Server::~Server() = default;
 Result<void> Server::prepare() {
   if (auto made = pg::prepare(settings_.layout); !made) return made;
   auto found = find_member_install(settings_.layout, settings_.bin_dir);
-  if (!found) return tl::unexpected(found.error());
+  if (!found) return std::unexpected(found.error());
   if (const std::string warning = unknown_pg_version_warning(found->major()); !warning.empty())
     log::warning("postgres", "{}", warning);
   install_ = *found;
@@ -131,7 +131,7 @@ Task<Result<void>> Server::connected(BootTime deadline) {
 Task<Result<net::Rows>> Server::query(std::string sql, std::vector<std::optional<std::string>> parameters,
                                       BootTime deadline) {
   auto ready = co_await connected(deadline);
-  if (!ready) co_return tl::unexpected(ready.error());
+  if (!ready) co_return std::unexpected(ready.error());
   auto rows = co_await db_->query(std::move(sql), std::move(parameters), deadline);
   if (db_in_other_database_) db_.reset();
   co_return rows;
@@ -174,7 +174,7 @@ Task<Result<void>> Server::wait_for_sockets(int64_t log_start, BootTime deadline
   for (;;) {
     GuardStatus status = guard_.status();
     if (status.state == GuardStatus::State::all_dead || (!status.alive && !status.postmaster_alive))
-      co_return tl::unexpected(ended_early(log_start));
+      co_return std::unexpected(ended_early(log_start));
     auto file = read_postmaster_pid(settings_.layout);
     if (status.postmaster_pid != 0 && file && file->pid == status.postmaster_pid && !file->status.empty())
       co_return Result<void>{};
@@ -231,14 +231,14 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
   Result<void> kept;
   if (!as_primary) kept = co_await keep_unarchived(NextUse::read, deadline);
   if (!os::target_exists(layout.ha_conf())) {
-    const model::PgConfig at_rest;  // frozen; named, because g++ 12 destroys an aggregate temporary of a co_await twice
-    if (auto applied = co_await apply(at_rest, deadline); !applied) co_return tl::unexpected(applied.error());
+    const model::PgConfig at_rest;  // frozen
+    if (auto applied = co_await apply(at_rest, deadline); !applied) co_return std::unexpected(applied.error());
   }
   std::string socket_dirs;
   if (auto given = inputs_.parameters.find("unix_socket_directories"); given != inputs_.parameters.end()) socket_dirs = given->second;
   const bool backups = inputs_.parameters.contains("archive_command") && wire::is_our_command(inputs_.parameters.at("archive_command"));
   const auto control = co_await read_control(loop_, install_, layout.data_dir, deadline);
-  if (!control && control.error().code == Errc::timeout) co_return tl::unexpected(control.error());
+  if (!control && control.error().code == Errc::timeout) co_return std::unexpected(control.error());
   std::function<Result<void>()> tidy = [layout, control, port = inputs_.port, socket_dirs, as_primary, backups]() -> Result<void> {
     if (os::target_exists(layout.unusable_mark())) return fail(Errc::conflict, "the data directory is incomplete: a clone or rewind was interrupted");
     if (auto removed = backups ? remove_archive_overrides(layout) : Result<void>(); !removed) return removed;
@@ -252,7 +252,7 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
     for (const char* suffix : {"", ".lock"})
       ::unlink(layout.in_run(fmt::format(".s.PGSQL.{}{}", port, suffix)).c_str());
     remove_own_socket_locks(layout, socket_dirs, port);
-    if (auto cleaned = clean_auto_conf(layout); !cleaned) return tl::unexpected(cleaned.error());
+    if (auto cleaned = clean_auto_conf(layout); !cleaned) return std::unexpected(cleaned.error());
     return put_standby_signal(layout);
   };
   if (auto tidied = co_await on_files(tidy); !tidied) co_return tidied;
@@ -301,7 +301,7 @@ Task<Result<void>> Server::wait_accepting(BootTime deadline) {
   int64_t log_start = size_of(settings_.log_file);
   for (;;) {
     auto file = read_postmaster_pid(settings_.layout);
-    if (!living_postmaster(settings_.layout)) co_return tl::unexpected(ended_early(log_start));
+    if (!living_postmaster(settings_.layout)) co_return std::unexpected(ended_early(log_start));
     if (file && file->status == "ready") {
       auto open = co_await connected(deadline);
       if (open) co_return open;
@@ -358,7 +358,7 @@ Task<Result<void>> Server::make_sure_stopped(BootTime deadline, NextUse next) {
   wal_end_.reset();
   if (auto clean = co_await stop_unguarded(deadline); !clean) co_return clean;
   auto kept = co_await keep_unarchived(next, deadline);
-  if (!kept) co_return tl::unexpected(std::move(kept.error()).context("nothing was deleted: free disk space or fix archive_command"));
+  if (!kept) co_return std::unexpected(std::move(kept.error()).context("nothing was deleted: free disk space or fix archive_command"));
   co_return kept;
 }
 
@@ -461,7 +461,7 @@ Task<Result<void>> Server::checkpoint(BootTime deadline) {
   net::PgConnection db(loop_);
   if (auto open = co_await connect(db, local_target("pgdba"), deadline); !open) co_return open;
   auto done = co_await db.query("CHECKPOINT", {}, deadline);
-  if (!done) co_return tl::unexpected(std::move(done.error()).context("CHECKPOINT"));
+  if (!done) co_return std::unexpected(std::move(done.error()).context("CHECKPOINT"));
   co_return Result<void>{};
 }
 
@@ -469,7 +469,7 @@ Task<Result<WalEnd>> Server::find_end_of_wal(BootTime deadline) {
   if (guards(guard_.status()) || living_postmaster(settings_.layout))
     co_return fail(Errc::conflict, "cannot determine the end of WAL while PostgreSQL is running");
   auto control = co_await read_control(loop_, install_, settings_.layout.data_dir, deadline);
-  if (!control) co_return tl::unexpected(std::move(control.error()).context("while determining the end of WAL"));
+  if (!control) co_return std::unexpected(std::move(control.error()).context("while determining the end of WAL"));
   co_return co_await last_record(*control, deadline);
 }
 

@@ -7,7 +7,7 @@
 //   pg::Server server(loop, settings, guard);
 //   server.prepare();                                  // folders, programs; again after a clone of another version
 //   server.set_inputs(inputs);                         // before the first apply, and on each change
-//   co_await server.apply(config, deadline);           // ApplyConfig; `config` a variable, not PgConfig{…} (g++ 12)
+//   co_await server.apply(config, deadline);           // ApplyConfig
 //   co_await server.start(as_primary, deadline);       // StartPg: returns when the postmaster runs (not yet: accepts)
 //   co_await server.wait_accepting(deadline);
 //   co_await server.promote(deadline); co_await server.stop(…);
@@ -41,7 +41,7 @@
 
 namespace pgdba::pg {
 
-// The one parameter of a statement. (A braced list inside a co_await expression is more than g++ 12 can compile.)
+// The one parameter of a statement.
 inline std::vector<std::optional<std::string>> with(std::string value) {
   std::vector<std::optional<std::string>> out;
   out.emplace_back(std::move(value));

@@ -93,9 +93,9 @@ void plan_role_repairs(const RoleNeeds& needs, const RoleFacts& role, const Acce
 
 Task<Result<AccessFacts>> read_access_facts(net::PgConnection& db, const Settings& settings, BootTime deadline) {
   auto roles = co_await db.query(roles_query(settings), {}, deadline);
-  if (!roles) co_return tl::unexpected(roles.error());
+  if (!roles) co_return std::unexpected(roles.error());
   auto database = co_await db.query(kDatabaseQuery, with(settings.database), deadline);
-  if (!database) co_return tl::unexpected(database.error());
+  if (!database) co_return std::unexpected(database.error());
   AccessFacts out;
   for (size_t i = 0; i < roles->size(); ++i) {
     RoleFacts& role = out.roles[std::string(roles->text(i, "rolname").value_or(""))];
@@ -155,11 +155,11 @@ Task<Result<void>> run_repair(net::Loop& loop, net::PgConnection& db, Repair rep
       return net::scram_verifier(role.password, role.user);
     };
     auto verifier = co_await loop.offload(encrypt);
-    if (!verifier) co_return tl::unexpected(verifier.error());
+    if (!verifier) co_return std::unexpected(verifier.error());
     repair.statement += " PASSWORD " + net::quote_literal(*verifier);
   }
   auto done = co_await db.query(repair.statement, {}, deadline);
-  if (!done) co_return tl::unexpected(done.error());
+  if (!done) co_return std::unexpected(done.error());
   co_return Result<void>{};
 }
 

@@ -38,7 +38,7 @@ Result<void> write_made_slots(const Layout& layout, const std::set<std::string>&
   text += "\n";
   for (const std::string& name : names) text += name + "\n";
   auto written = os::write_if_different(record_of(layout), text);
-  if (!written) return tl::unexpected(std::move(written.error()).context("while saving the list of managed slots"));
+  if (!written) return std::unexpected(std::move(written.error()).context("while saving the list of managed slots"));
   return {};
 }
 
@@ -72,7 +72,7 @@ class Statements {
     co_return db_.is_open();
   }
   [[nodiscard]] Result<void> result() const {
-    if (!problem_.text.empty()) return tl::unexpected(problem_);
+    if (!problem_.text.empty()) return std::unexpected(problem_);
     return {};
   }
 
@@ -88,14 +88,14 @@ Task<Result<void>> advance_logical_slot(Server& server, std::string name, Lsn to
   const std::string what = fmt::format("while advancing the slot {}", name);
   net::PgConnection db(server.loop());
   if (auto open = co_await db.connect(server.local_target("pgdba"), deadline); !open)
-    co_return tl::unexpected(std::move(open.error()).context(what));
+    co_return std::unexpected(std::move(open.error()).context(what));
   auto slot = co_await db.query("SELECT (SELECT database FROM pg_replication_slots WHERE slot_name = $1)", with(name),
                                 deadline);
-  if (!slot) co_return tl::unexpected(std::move(slot.error()).context(what));
+  if (!slot) co_return std::unexpected(std::move(slot.error()).context(what));
   const std::string database(slot->text(0, 0).value_or(""));
   Statements statements(server, deadline);
   if (auto open = co_await statements.open(database); !open)
-    co_return tl::unexpected(std::move(open.error()).context(what));
+    co_return std::unexpected(std::move(open.error()).context(what));
   co_await statements.run("SELECT pg_replication_slot_advance($1, $2::pg_lsn)", with_both(name, format_lsn(to)), what);
   co_return statements.result();
 }
@@ -124,7 +124,7 @@ Task<Result<void>> sync_slots(Server& server, SlotWork work, BootTime deadline) 
     if (!noted) co_return noted;
   }
   Statements statements(server, deadline);
-  if (auto open = co_await statements.open(""); !open) co_return tl::unexpected(open.error());
+  if (auto open = co_await statements.open(""); !open) co_return std::unexpected(open.error());
   bool goes_on = true;
   for (const std::string& name : work.drop) {
     if (goes_on)
@@ -170,7 +170,7 @@ Task<Result<void>> tend_logical_slots(Server& server, model::DeclaredSlots make,
     Statements statements(server, deadline);
     if (auto open = co_await statements.open(kind.database); !open) {
       outcome =
-          tl::unexpected(std::move(open.error()).context(fmt::format("while creating the logical slot {}", name)));
+          std::unexpected(std::move(open.error()).context(fmt::format("while creating the logical slot {}", name)));
       continue;
     }
     std::string sql = pg_has(server.install().major(), PgFeature::failover_slots) && kind.failover
@@ -243,7 +243,7 @@ Task<void> advance_restartpoint(Server& server, net::PgConnection& source, HostP
 
 Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std::string> names, BootTime deadline) {
   auto at = parse_conn_url(conn_url);
-  if (!at) co_return tl::unexpected(at.error());
+  if (!at) co_return std::unexpected(at.error());
   const Settings& settings = server.settings();
   std::map<std::string, std::string> states;
   Server::StopMode mode = Server::StopMode::fast;
@@ -253,7 +253,7 @@ Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std
   if (auto open = co_await db.connect(
           target_for(*at, settings.rewind_login(), settings.database, "pgdba_slots_" + settings.name), soon());
       !open) {
-    co_return tl::unexpected(std::move(open.error()).context("while copying logical slots"));
+    co_return std::unexpected(std::move(open.error()).context("while copying logical slots"));
   }
   if (pg_has(server.install().major(), PgFeature::dynamic_logical_decoding))
     co_await advance_restartpoint(server, db, *at, soon());
@@ -265,12 +265,12 @@ Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std
         "WHERE slot_name = $1 AND slot_type = 'logical'",
         with(name), soon());
     if (!state)
-      co_return tl::unexpected(
+      co_return std::unexpected(
           std::move(state.error()).context(fmt::format("while copying the logical slot {}", name)));
     // A copy that needs WAL from before this member's time would only fail its reader after a failover.
     const std::string restart(state->text(0, 1).value_or("0/0"));
     auto there = co_await server.query(std::string(kHasSegment), with(restart), deadline);
-    if (!there) co_return tl::unexpected(there.error());
+    if (!there) co_return std::unexpected(there.error());
     if (there->text(0, 0).value_or("f") != "t") {
       co_return fail(
           Errc::not_found,
@@ -279,7 +279,7 @@ Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std
     }
     // A fast shutdown performs a restartpoint, which would remove WAL that no slot retains yet.
     auto retained = co_await server.query(std::string(kSlotRetainsWal), with(restart), deadline);
-    if (!retained) co_return tl::unexpected(retained.error());
+    if (!retained) co_return std::unexpected(retained.error());
     if (retained->text(0, 0).value_or("f") != "t") mode = Server::StopMode::immediate;
     if (auto bytes = from_hex(state->text(0, 0).value_or(""))) states[name] = std::move(*bytes);
   }
@@ -300,16 +300,16 @@ Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std
 
 Task<Result<bool>> has_removed(Server& server, std::string conn_url, Lsn next, BootTime deadline) {
   auto at = parse_conn_url(conn_url);
-  if (!at) co_return tl::unexpected(at.error());
+  if (!at) co_return std::unexpected(at.error());
   const Settings& settings = server.settings();
   net::PgConnection db(server.loop());
   if (auto open = co_await db.connect(
           target_for(*at, settings.rewind_login(), settings.database, "pgdba_history_" + settings.name), deadline);
       !open) {
-    co_return tl::unexpected(open.error());
+    co_return std::unexpected(open.error());
   }
   auto there = co_await db.query(std::string(kHasSegment), with(format_lsn(next)), deadline);
-  if (!there) co_return tl::unexpected(std::move(there.error()).context("while looking for WAL"));
+  if (!there) co_return std::unexpected(std::move(there.error()).context("while looking for WAL"));
   co_return there->text(0, 0).value_or("t") == "f";
 }
 

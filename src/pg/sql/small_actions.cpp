@@ -52,7 +52,7 @@ Task<Result<bool>> probe_sync(Server& server, BootTime deadline) {
       session->db = std::make_shared<net::PgConnection>(server.loop());
       if (auto open = co_await session->db->connect(server.probe_target(), deadline); !open) {
         if (open.error().code == Errc::timeout) co_return false;
-        co_return tl::unexpected(open.error());
+        co_return std::unexpected(open.error());
       }
     }
     std::string pid = std::to_string(session->db->backend_pid());
@@ -63,7 +63,7 @@ Task<Result<bool>> probe_sync(Server& server, BootTime deadline) {
       if (!seen) {
         co_await probe.stop();
         if (seen.error().code == Errc::timeout) co_return false;
-        co_return tl::unexpected(seen.error());
+        co_return std::unexpected(seen.error());
       }
       waits = seen->text(0, 0).value_or("") == "SyncRep";
       if (!waits) co_await server.loop().sleep_for(2ms);
@@ -74,7 +74,7 @@ Task<Result<bool>> probe_sync(Server& server, BootTime deadline) {
     co_await probe.stop();
     if (waits) co_return true;
     if (server.loop().now() >= deadline) co_return false;
-    if (ended && !*ended && (*ended).error().code != Errc::timeout) co_return tl::unexpected((*ended).error());
+    if (ended && !*ended && (*ended).error().code != Errc::timeout) co_return std::unexpected((*ended).error());
     // It did not wait: waiting is switched on by the checkpointer, which is busy (E2). Again.
     co_await server.loop().sleep_for(10ms);
   }
@@ -87,7 +87,7 @@ Task<Result<void>> write_wal(Server& server, BootTime deadline) {
   auto done = co_await server.query(wire::probe_transaction(), {}, deadline);
   if (done) co_return Result<void>{};
   if (done.error().code != Errc::timeout) (void)co_await server.query("ROLLBACK", {}, deadline);  // the session is shared
-  co_return tl::unexpected(std::move(done.error()).context("while writing a WAL record"));
+  co_return std::unexpected(std::move(done.error()).context("while writing a WAL record"));
 }
 
 Task<Result<void>> begin_segment(Server& server, BootTime deadline) {
@@ -97,14 +97,14 @@ Task<Result<void>> begin_segment(Server& server, BootTime deadline) {
   auto left = co_await db.query(
       "SELECT pg_switch_wal() FROM pg_walfile_name_offset(pg_current_wal_lsn()) "
       "WHERE file_offset > pg_size_bytes(current_setting('wal_segment_size')) / 16 AND current_setting('archive_mode') = 'off'", {}, deadline);
-  if (!left) co_return tl::unexpected(std::move(left.error()));
+  if (!left) co_return std::unexpected(std::move(left.error()));
   if (left->empty()) co_return Result<void>{};
   auto begun = co_await db.query(wire::probe_transaction(), {}, deadline);
-  if (!begun) co_return tl::unexpected(std::move(begun.error()));
+  if (!begun) co_return std::unexpected(std::move(begun.error()));
   const std::string first(begun->text(0, 0).value_or(""));
   for (;;) {
     auto behind = co_await db.query("SELECT pid FROM pg_stat_replication WHERE state = 'streaming' AND flush_lsn < $1::pg_lsn", with(first), deadline);
-    if (!behind) co_return tl::unexpected(std::move(behind.error()));
+    if (!behind) co_return std::unexpected(std::move(behind.error()));
     if (behind->empty()) co_return Result<void>{};
     co_await server.loop().sleep_for(10ms);
   }
@@ -114,32 +114,32 @@ Task<Result<void>> end_walsender(Server& server, int pid, BootTime deadline) {
   auto done = co_await server.query(
       "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = $1::int AND backend_type = 'walsender'",
       with(std::to_string(pid)), deadline);
-  if (!done) co_return tl::unexpected(std::move(done.error()).context("while terminating a walsender"));
+  if (!done) co_return std::unexpected(std::move(done.error()).context("while terminating a walsender"));
   co_return Result<void>{};
 }
 
 Task<Result<UpstreamAnswer>> fetch_history(Server& server, std::string conn_url, BootTime deadline, uint32_t unmarked_timeline) {
   auto at = parse_conn_url(conn_url);
-  if (!at) co_return tl::unexpected(at.error());
+  if (!at) co_return std::unexpected(at.error());
   const Settings& settings = server.settings();
   UpstreamAnswer out;
   net::PgConnection db(server.loop());
   net::PgTarget target = target_for(*at, settings.replication, "", "pgdba_history_" + settings.name);
   target.replication = true;
-  if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return tl::unexpected(open.error());
+  if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return std::unexpected(open.error());
   // Asked first: a promotion in between must not appear as a primary on the old timeline.
   if (auto hot = db.parameter("in_hot_standby")) {
     out.in_recovery = *hot == "on";
   } else {  // PostgreSQL 13 does not report it
     net::PgConnection ask(server.loop());
     net::PgTarget database = target_for(*at, settings.rewind_login(), settings.database, "pgdba_history_" + settings.name);
-    if (auto open = co_await ask.connect(std::move(database), deadline); !open) co_return tl::unexpected(open.error());
+    if (auto open = co_await ask.connect(std::move(database), deadline); !open) co_return std::unexpected(open.error());
     auto recovery = co_await ask.query("SELECT pg_is_in_recovery()", {}, deadline);
-    if (!recovery) co_return tl::unexpected(recovery.error());
+    if (!recovery) co_return std::unexpected(recovery.error());
     out.in_recovery = recovery->text(0, 0).value_or("t") != "f";
   }
   auto system = co_await db.query("IDENTIFY_SYSTEM", {}, deadline);
-  if (!system) co_return tl::unexpected(std::move(system.error()).context("IDENTIFY_SYSTEM"));
+  if (!system) co_return std::unexpected(std::move(system.error()).context("IDENTIFY_SYSTEM"));
   out.system_id = std::strtoull(std::string(system->text(0, "systemid").value_or("0")).c_str(), nullptr, 10);
   out.timeline = static_cast<uint32_t>(system->integer(0, "timeline").value_or(0));
   auto flushed = parse_lsn(system->text(0, "xlogpos").value_or(""));
@@ -157,7 +157,7 @@ Task<Result<UpstreamAnswer>> fetch_history(Server& server, std::string conn_url,
   if (!db.is_open()) co_return fail(Errc::unavailable, "the replication connection was closed");
   if (out.timeline > 1) {
     auto history = co_await db.query(fmt::format("TIMELINE_HISTORY {}", out.timeline), {}, deadline);
-    if (!history) co_return tl::unexpected(std::move(history.error()).context("TIMELINE_HISTORY"));
+    if (!history) co_return std::unexpected(std::move(history.error()).context("TIMELINE_HISTORY"));
     std::string text(history->text(0, "content").value_or(""));
     out.ends = parse_history(text);
   }

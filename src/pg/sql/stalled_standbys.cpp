@@ -10,7 +10,7 @@ Task<Result<std::set<std::string>>> find_stalled_standbys(Server& server, std::s
   net::Loop& loop = server.loop();
   net::PgConnection db(loop);  // the server's own connection may be in use by another action
   const auto open = co_await db.connect(server.local_target("pgdba"), loop.after(timeout));
-  if (!open) co_return tl::unexpected(open.error());
+  if (!open) co_return std::unexpected(open.error());
   const BootTime deadline = loop.after(timeout);
   std::map<std::string, std::string> first_positions;
   while (!names.empty() && loop.now() < deadline) {
@@ -19,7 +19,7 @@ Task<Result<std::set<std::string>>> find_stalled_standbys(Server& server, std::s
         "SELECT application_name, concat(max(write_lsn), ' ', max(flush_lsn)) FROM pg_stat_replication "
         "GROUP BY 1 HAVING max(flush_lsn) < pg_current_wal_flush_lsn()",
         {}, loop.after(timeout));
-    if (!rows) co_return tl::unexpected(rows.error());
+    if (!rows) co_return std::unexpected(rows.error());
     std::set<std::string> unchanged;
     for (size_t row = 0; row < rows->size(); ++row) {
       const std::string name(rows->text(row, 0).value_or("")), position(rows->text(row, 1).value_or(""));

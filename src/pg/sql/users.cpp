@@ -34,7 +34,7 @@ Task<Result<std::unique_ptr<net::PgConnection>>> quiet_connection(Server& server
   net::PgTarget target = quiet_target(server, "pgdba");
   target.dbname = server.settings().database;  // the function and the grants belong in no other
   auto open = co_await db->connect(std::move(target), deadline);
-  if (!open) co_return tl::unexpected(std::move(open.error()).context("while creating roles"));
+  if (!open) co_return std::unexpected(std::move(open.error()).context("while creating roles"));
   co_return std::move(db);
 }
 
@@ -42,24 +42,24 @@ Task<Result<std::unique_ptr<net::PgConnection>>> quiet_connection(Server& server
 Task<Result<void>> ensure_role(net::Loop& loop, net::PgConnection& db, std::string user, Secret password,
                                std::string attributes, BootTime deadline, bool keep_password = false) {
   auto known = co_await db.query("SELECT 1 FROM pg_roles WHERE rolname = $1", with(user), deadline);
-  if (!known) co_return tl::unexpected(known.error());
+  if (!known) co_return std::unexpected(known.error());
   std::string with_password;
   if (!password.empty() && !(keep_password && !known->empty())) {
     std::function<Result<std::string>()> encrypt = [password, user] { return net::scram_verifier(password, user); };
     auto verifier = co_await loop.offload(encrypt);
-    if (!verifier) co_return tl::unexpected(verifier.error());
+    if (!verifier) co_return std::unexpected(verifier.error());
     with_password = " PASSWORD " + quote_literal(*verifier);
   }
   std::string sql = fmt::format("{} ROLE {} {}{}", known->empty() ? "CREATE" : "ALTER", quote_identifier(user), attributes, with_password);
   auto done = co_await db.query(std::move(sql), {}, deadline);
-  if (!done) co_return tl::unexpected(done.error());
+  if (!done) co_return std::unexpected(done.error());
   co_return Result<void>{};
 }
 
 Task<Result<void>> pooler_auth(net::Loop& loop, net::PgConnection& db, const PoolerAuth& pooler, BootTime deadline) {
   if (pooler.user.empty()) co_return Result<void>{};
   auto there = co_await db.query("SELECT 1 FROM pg_roles WHERE rolname = $1", with(pooler.user), deadline);
-  if (!there) co_return tl::unexpected(there.error());
+  if (!there) co_return std::unexpected(there.error());
   // An operator may have given it another password since; only a new role gets ours.
   if (there->empty()) {
     if (auto made =
@@ -82,7 +82,7 @@ Task<Result<void>> pooler_auth(net::Loop& loop, net::PgConnection& db, const Poo
       "COMMIT",
       quote_identifier(pooler.user), kLookupSearchPath, quote_literal(kLookupBody));
   auto done = co_await db.query(std::move(sql), {}, deadline);
-  if (!done) co_return tl::unexpected(std::move(done.error()).context("while creating the pooler's lookup function"));
+  if (!done) co_return std::unexpected(std::move(done.error()).context("while creating the pooler's lookup function"));
   co_return Result<void>{};
 }
 
@@ -105,7 +105,7 @@ Task<Result<void>> run_post_bootstrap(Server& server) {
               {"PGPASSWORD", ""}};
   auto ran = co_await net::run_process(server.loop(), std::move(spec), server.loop().after(30 * 24h));
   auto removed = os::remove_durably(passfile);
-  if (!ran) co_return tl::unexpected(std::move(ran.error()).context("post_bootstrap"));
+  if (!ran) co_return std::unexpected(std::move(ran.error()).context("post_bootstrap"));
   if (ran->status.success()) co_return removed;
   std::string_view said = trim(ran->output);
   if (said.size() > 1500) said.remove_prefix(said.size() - 1500);
@@ -125,7 +125,7 @@ net::PgTarget quiet_target(const Server& server, std::string application_name) {
 Task<Result<void>> create_users(Server& server, bool with_post_bootstrap, BootTime deadline) {
   const Settings& settings = server.settings();
   auto db = co_await quiet_connection(server, deadline);
-  if (!db) co_return tl::unexpected(db.error());
+  if (!db) co_return std::unexpected(db.error());
   net::PgConnection& on = **db;
   if (auto made = co_await ensure_role(server.loop(), on, settings.superuser.user, settings.superuser.password,
                                        "SUPERUSER LOGIN", deadline, !with_post_bootstrap);
@@ -150,7 +150,7 @@ Task<Result<void>> create_users(Server& server, bool with_post_bootstrap, BootTi
       auto granted = co_await on.query(fmt::format("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}", function,
                                                    quote_identifier(settings.rewind.user)),
                                        {}, deadline);
-      if (!granted) co_return tl::unexpected(granted.error());
+      if (!granted) co_return std::unexpected(granted.error());
     }
   }
   co_return co_await pooler_auth(server.loop(), on, settings.pooler, deadline);
@@ -158,14 +158,14 @@ Task<Result<void>> create_users(Server& server, bool with_post_bootstrap, BootTi
 
 Task<Result<void>> reset_superuser_password(Server& server, BootTime deadline) {
   auto db = co_await quiet_connection(server, deadline);
-  if (!db) co_return tl::unexpected(db.error());
+  if (!db) co_return std::unexpected(db.error());
   const Login& login = server.settings().superuser;
   co_return co_await ensure_role(server.loop(), **db, login.user, login.password, "SUPERUSER LOGIN", deadline);
 }
 
 Task<Result<void>> ensure_pooler_auth(Server& server, BootTime deadline) {
   auto db = co_await quiet_connection(server, deadline);
-  if (!db) co_return tl::unexpected(db.error());
+  if (!db) co_return std::unexpected(db.error());
   co_return co_await pooler_auth(server.loop(), **db, server.settings().pooler, deadline);
 }
 

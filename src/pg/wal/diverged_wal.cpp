@@ -43,7 +43,7 @@ Result<DivergedWal> inspect_diverged_wal(const Layout& layout, const model::WalP
     out.last_commit = reader.transaction_time();
     if (out.commits++ == 0) out.first_commit = out.last_commit;
   }
-  if (reader.error()) return tl::unexpected(*reader.error());
+  if (reader.error()) return std::unexpected(*reader.error());
   return out;
 }
 

@@ -57,7 +57,7 @@ Result<void> complete_fork_segment(const Layout& layout, const History& history,
 
 Result<void> complete_fork_segments(const Layout& layout, uint64_t segment_size) {
   const auto histories = read_histories(layout);
-  if (!histories) return tl::unexpected(histories.error());
+  if (!histories) return std::unexpected(histories.error());
   for (const History& history : *histories) {
     if (history.ends.empty()) continue;
     if (auto completed = complete_fork_segment(layout, history, segment_size); !completed) return completed;

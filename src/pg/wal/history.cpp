@@ -40,7 +40,7 @@ Result<History> newest_history_with_wal(const Layout& layout) {
   }
   for (const uint32_t timeline : timelines) {
     const auto read = read_history(layout, timeline);
-    if (!read) return tl::unexpected(read.error());
+    if (!read) return std::unexpected(read.error());
     if (const std::optional<History>& history = *read) return *history;
   }
   return History{};
@@ -90,7 +90,7 @@ std::map<uint32_t, Lsn> parse_history(std::string_view text) {
 
 Result<std::optional<History>> read_history(const Layout& layout, uint32_t timeline) {
   auto text = os::read_data_file(history_path(layout, timeline), 1 << 20);
-  if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
+  if (!text && text.error().code != Errc::not_found) return std::unexpected(text.error());
   if (!text || *text == kStub) return std::nullopt;
   return History{timeline, parse_history(*text)};
 }
@@ -99,7 +99,7 @@ Result<std::vector<History>> read_histories(const Layout& layout) {
   std::vector<History> out;
   for (uint32_t timeline : timelines_with_file(layout)) {
     auto read = read_history(layout, timeline);
-    if (!read) return tl::unexpected(read.error());
+    if (!read) return std::unexpected(read.error());
     if (std::optional<History>& history = *read) out.push_back(std::move(*history));
   }
   return out;
@@ -178,7 +178,7 @@ Result<void> remove_stubs_after_local_wal(const Layout& layout) {
 
 Result<void> prepare_stubs_for_recovery(const Layout& layout, uint32_t checkpoint_timeline) {
   const auto newest = newest_history_with_wal(layout);
-  if (!newest) return tl::unexpected(newest.error());
+  if (!newest) return std::unexpected(newest.error());
   std::vector<uint32_t> between;
   if (newest->ends.contains(checkpoint_timeline)) {
     for (uint32_t number = checkpoint_timeline + 1; number < newest->timeline; ++number) between.push_back(number);

@@ -37,14 +37,14 @@ Task<Result<std::optional<ChildTimeline>>> fetch_child_timeline(Server& server, 
   target.replication = true;
   net::PgConnection db(server.loop());
   const auto open = co_await db.connect(std::move(target), deadline);
-  if (!open) co_return tl::unexpected(open.error());
+  if (!open) co_return std::unexpected(open.error());
   const auto system = co_await db.query("IDENTIFY_SYSTEM", {}, deadline);
-  if (!system) co_return tl::unexpected(system.error());
+  if (!system) co_return std::unexpected(system.error());
   ChildTimeline child;
   child.timeline = static_cast<uint32_t>(system->integer(0, "timeline").value_or(0));
   while (child.timeline > end.timeline) {
     const auto file = co_await db.query(fmt::format("TIMELINE_HISTORY {}", child.timeline), {}, deadline);
-    if (!file) co_return tl::unexpected(file.error());
+    if (!file) co_return std::unexpected(file.error());
     child.history = file->text(0, "content").value_or("");
     const auto ends = parse_history(child.history);
     if (ends.empty()) break;
@@ -81,11 +81,11 @@ Task<Result<void>> hide_incomplete_record(Server& server, model::PgConfig config
   const Layout& layout = server.settings().layout;
   const auto control =
       co_await read_control(loop, server.install(), layout.data_dir, loop.after(server.settings().start_timeout));
-  if (!control) co_return tl::unexpected(control.error());
+  if (!control) co_return std::unexpected(control.error());
   const EndSegment segment{layout, *end, control->segment_size};
   auto child = co_await fetch_child_timeline(server, *upstream, *end);
   if (!child)
-    co_return tl::unexpected(
+    co_return std::unexpected(
         std::move(child.error()).context("while requesting the history of " + config.upstream_member));
   if (!*child) co_return Result<void>();
   const std::function<Result<void>()> create = [segment, child] { return create_child_segment(segment, **child); };

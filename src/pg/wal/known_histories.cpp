@@ -43,7 +43,7 @@ Result<KnownFiles> read_changed(const Layout& layout, const std::set<uint32_t>& 
       continue;
     }
     auto read = read_history(layout, timeline);
-    if (!read) return tl::unexpected(read.error());
+    if (!read) return std::unexpected(read.error());
     std::optional<History>& history = *read;
     if (!history) continue;
     const bool same = known != before.end() && known->second.history->ends == history->ends;
@@ -77,7 +77,7 @@ Result<std::shared_ptr<const Histories>> KnownHistories::read(const Layout& layo
   const std::vector<uint32_t> numbers = timelines_with_file(layout);
   const std::set<uint32_t> listed(numbers.begin(), numbers.end());
   auto files = read_changed(layout, listed, before->files);
-  if (!files) return tl::unexpected(files.error());
+  if (!files) return std::unexpected(files.error());
   const bool same =
       listed == before->histories->files && std::ranges::equal(*files, before->files, [](const auto& x, const auto& y) {
         return x.second.history == y.second.history;

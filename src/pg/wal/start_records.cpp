@@ -59,7 +59,7 @@ Result<std::vector<model::StartRecord>> find_start_records(const Layout& layout,
     }
     if (reader.end() >= search.flushed.bytes) return found;
   }
-  if (reader.error()) return tl::unexpected(*reader.error());
+  if (reader.error()) return std::unexpected(*reader.error());
   return fail(Errc::not_found,
               fmt::format("could not read the WAL from {} to {}", format_lsn(Lsn{first}), format_lsn(search.flushed)));
 }

@@ -43,11 +43,11 @@ class WalEndSearch {
       }
     }
     if (stop_) return fail(Errc::cancelled, "reading WAL was cancelled");
-    if (reader_.error()) return tl::unexpected(*reader_.error());
+    if (reader_.error()) return std::unexpected(*reader_.error());
     if (end_.records == 0)
       return fail(Errc::invalid, fmt::format("no valid WAL record at the redo point {}", format_lsn(end_.lsn)));
     const auto tail = read_wal_tail(layout_, segment_size_, histories, {0, end_.timeline, end_.lsn});
-    if (!tail) return tl::unexpected(tail.error());
+    if (!tail) return std::unexpected(tail.error());
     end_.tail = *tail;
     return end_;
   }

@@ -94,7 +94,7 @@ Result<WalTail> read_wal_tail(const Layout& layout, uint64_t segment_size, const
       files.list_beyond_gap(history, end.lsn.bytes, tail.beyond_gap);
   }
   tail.incomplete_record = visible == end.timeline && files.crosses_segment(end.timeline, end.lsn.bytes);
-  return files.status().map([&] { return tail; });
+  return files.status().transform([&] { return tail; });
 }
 
 }  // namespace pgdba::pg

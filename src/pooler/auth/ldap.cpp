@@ -106,7 +106,7 @@ class LdapSession {
   }
 
  private:
-  [[nodiscard]] tl::unexpected<Error> failed(const std::string& what, int code) const {
+  [[nodiscard]] std::unexpected<Error> failed(const std::string& what, int code) const {
     return fail(Errc::denied, fmt::format("LDAP {}: {}", what, ldap_.text_of(code)));
   }
 
@@ -125,10 +125,10 @@ Result<void> ask_ldap(const conf::LdapOptions& options, const std::string& user,
   if (auto opened = session.open(options); !opened) return opened;
   if (!options.search) return session.bind(options.prefix + user + options.suffix, password);
   const auto filter = conf::ldap_filter(options, user);
-  if (!filter) return tl::unexpected(filter.error());
+  if (!filter) return std::unexpected(filter.error());
   if (auto bound = session.bind(options.bind_name, options.bind_password); !bound) return bound;
   const auto name = session.find(options, *filter);
-  if (!name) return tl::unexpected(name.error());
+  if (!name) return std::unexpected(name.error());
   return session.bind(*name, password);
 }
 

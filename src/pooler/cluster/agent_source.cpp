@@ -37,13 +37,13 @@ class AgentSource final : public ClusterSource {
   // The agent grants a lease at the first write. After a restart, the previous process's lease is about to expire.
   Task<Result<void>> begin_registration(Duration /*ttl*/) override {
     const auto renewed = co_await renew_registration();
-    if (!renewed) co_return tl::unexpected(renewed.error());
+    if (!renewed) co_return std::unexpected(renewed.error());
     co_return Result<void>();
   }
 
   Task<Result<bool>> renew_registration() override {
     const auto response = co_await update("renew", wire::JsonValue());
-    if (!response) co_return tl::unexpected(response.error());
+    if (!response) co_return std::unexpected(response.error());
     co_return response->boolean("registered");
   }
 
@@ -51,13 +51,13 @@ class AgentSource final : public ClusterSource {
     wire::JsonValue request;
     request.set("value", std::move(value)).set("revision", expected);
     const auto response = co_await update("write", std::move(request));
-    if (!response) co_return tl::unexpected(response.error());
+    if (!response) co_return std::unexpected(response.error());
     co_return Write{response->boolean("written"), response->integer("revision")};
   }
 
   Task<Result<void>> end_registration() override {
     const auto response = co_await update("leave", wire::JsonValue());
-    if (!response) co_return tl::unexpected(response.error());
+    if (!response) co_return std::unexpected(response.error());
     co_return Result<void>();
   }
 
@@ -89,13 +89,13 @@ class AgentSource final : public ClusterSource {
   Task<Result<wire::JsonValue>> call(std::string origin, const char* operation, wire::JsonValue body,
                                      Duration timeout) {
     auto url = net::parse_url(fmt::format("{}{}{}", origin, wire::kRelayPath, operation));
-    if (!url) co_return tl::unexpected(url.error());
+    if (!url) co_return std::unexpected(url.error());
     net::Request request;
     request.method = "POST";
     request.headers.emplace_back("Authorization", net::basic_auth(options_.user, options_.agent_password()));
     request.body = wire::format_json_value(body, JsonStyle::compact);
     const auto response = co_await client_.request(std::move(*url), std::move(request), loop_.after(timeout));
-    if (!response) co_return tl::unexpected(response.error());
+    if (!response) co_return std::unexpected(response.error());
     auto value = wire::parse_json_value(response->body);
     if (response->status == 200) co_return value;
     co_return fail(Errc::denied,

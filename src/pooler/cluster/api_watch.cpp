@@ -235,7 +235,7 @@ Result<void> ApiWatch::start() {
     net::TlsClientOptions trust;
     trust.ca_file = self.options.ca_file;
     auto made = net::TlsContext::client(trust);
-    if (!made) return tl::unexpected(std::move(made.error()));
+    if (!made) return std::unexpected(std::move(made.error()));
     tls = *made;
   }
   self.client = std::make_unique<net::HttpClient>(self.loop, tls);

@@ -43,14 +43,14 @@ class EtcdSource final : public ClusterSource {
     if (!format_checked_) co_return fail(Errc::unavailable, "etcd has no quorum");
     const auto granted =
         co_await store_->lease_grant(std::chrono::floor<std::chrono::seconds>(ttl), loop_.after(kEtcdTimeout));
-    if (!granted) co_return tl::unexpected(granted.error());
+    if (!granted) co_return std::unexpected(granted.error());
     lease_ = granted->id;
     co_return Result<void>();
   }
 
   Task<Result<bool>> renew_registration() override {
     const auto alive = co_await store_->lease_keepalive(lease_, loop_.after(kEtcdTimeout));
-    if (!alive) co_return tl::unexpected(alive.error());
+    if (!alive) co_return std::unexpected(alive.error());
     co_return alive->ttl.count() != 0;
   }
 
@@ -59,7 +59,7 @@ class EtcdSource final : public ClusterSource {
                  {dcs::Op::put(key_, std::move(value), lease_)}, {dcs::Op::range(key_)});
     const auto sent = watch_.sending();
     const auto result = co_await store_->txn(std::move(txn), loop_.after(kEtcdTimeout));
-    if (!result) co_return tl::unexpected(result.error());
+    if (!result) co_return std::unexpected(result.error());
     if (result->succeeded) {
       watch_.wrote(sent, result->header.revision);
       co_return Write{true, result->header.revision};
@@ -70,7 +70,7 @@ class EtcdSource final : public ClusterSource {
 
   Task<Result<void>> end_registration() override {
     const auto revoked = co_await store_->lease_revoke(lease_, loop_.after(500ms));
-    if (!revoked) co_return tl::unexpected(revoked.error());
+    if (!revoked) co_return std::unexpected(revoked.error());
     co_return Result<void>();
   }
 
@@ -138,7 +138,7 @@ Result<std::unique_ptr<ClusterSource>> make_etcd_source(net::Loop& loop, const L
   etcd.tls.cert_file = options.cert_file;
   etcd.tls.key_file = options.key_file;
   auto store = dcs::make_etcd_store(loop, std::move(etcd));
-  if (!store) return tl::unexpected(std::move(store.error()));
+  if (!store) return std::unexpected(std::move(store.error()));
   return std::make_unique<EtcdSource>(loop, options, name, std::move(*store), std::move(changed));
 }
 

@@ -21,7 +21,7 @@ Result<Duration> confirmed_for(const net::Response& answer, const LeaderQuery::T
   // Patroni reports only that it is currently the leader.
   if (target.patroni) return answer.status == 200 ? target.ttl / 10 : Duration{};
   const auto status = wire::parse_status_answer(answer.body);
-  if (!status) return tl::unexpected(status.error());
+  if (!status) return std::unexpected(status.error());
   const auto& own = status->pgdba;
   if (!own || static_cast<uint64_t>(own->term) != target.term) return Duration{};
   // The agent stops its server ttl/12 before the deadline. Transactions should have finished by then.
@@ -74,7 +74,7 @@ Task<void> LeaderQuery::ask(Target target) {
     url->target = !target.patroni ? "/patroni" : target.standby ? "/standby-leader" : "/primary";
     net::Request request;
     const auto answer = co_await client_.request(std::move(*url), std::move(request), sent + target.ttl / 4);
-    valid = answer ? confirmed_for(*answer, target) : Result<Duration>(tl::unexpected(answer.error()));
+    valid = answer ? confirmed_for(*answer, target) : Result<Duration>(std::unexpected(answer.error()));
   }
   if (target.term != target_.term) co_return;
   in_flight_ = std::max(0, in_flight_ - 1);

@@ -469,10 +469,10 @@ Result<void> LeaderWatch::start() {
   net::TlsClientOptions tls;  // of agents at https://
   tls.ca_file = self.options.ca_file;
   auto of_agents = net::TlsContext::client(tls);
-  if (!of_agents) return tl::unexpected(std::move(of_agents.error()));
+  if (!of_agents) return std::unexpected(std::move(of_agents.error()));
   if (self.options.agents.empty()) {
     auto source = make_etcd_source(self.loop, self.options, self.id, [&self] { self.tell(); });
-    if (!source) return tl::unexpected(std::move(source.error()));
+    if (!source) return std::unexpected(std::move(source.error()));
     self.source = std::move(*source);
   } else {
     self.source = make_agent_source(self.loop, self.options, self.id, *of_agents, [&self] { self.tell(); });

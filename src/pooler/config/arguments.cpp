@@ -67,7 +67,7 @@ Result<Arguments> parse_arguments(const std::vector<std::string>& words) {
         else return fail(Errc::invalid, "option --user needs the name of a user");
       } else {
         auto known = equals == std::string::npos ? take(letter) : Result<bool>(false);
-        if (!known) return tl::unexpected(known.error());
+        if (!known) return std::unexpected(known.error());
         if (!*known) return fail(Errc::invalid, "unknown option " + word);
       }
     } else {
@@ -79,7 +79,7 @@ Result<Arguments> parse_arguments(const std::vector<std::string>& words) {
           break;
         }
         auto known = take(word[at]);
-        if (!known) return tl::unexpected(known.error());
+        if (!known) return std::unexpected(known.error());
         if (!*known) return fail(Errc::invalid, fmt::format("unknown option -{} in \"{}\"", word[at], word));
       }
     }

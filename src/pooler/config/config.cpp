@@ -74,9 +74,9 @@ void drop_generated_ignore_list(const std::string& path, conf::PoolerConfig& con
 
 }  // namespace
 
-tl::expected<Loaded, LoadFailure> load_config(const std::string& path, const Loaded* running) {
+std::expected<Loaded, LoadFailure> load_config(const std::string& path, const Loaded* running) {
   auto text = read_file(path);
-  if (!text) return tl::unexpected(LoadFailure{{text.error().text}});
+  if (!text) return std::unexpected(LoadFailure{{text.error().text}});
   conf::PoolerReading reading = conf::read_pooler_ini(path, *text, read_file);
   Loaded loaded;
   loaded.profile = conf::file_profile(*text);
@@ -98,7 +98,7 @@ tl::expected<Loaded, LoadFailure> load_config(const std::string& path, const Loa
   } else {
     errors.push_back(tls.error().text);
   }
-  if (!errors.empty()) return tl::unexpected(LoadFailure{std::move(errors)});
+  if (!errors.empty()) return std::unexpected(LoadFailure{std::move(errors)});
   return loaded;
 }
 
@@ -146,7 +146,7 @@ std::vector<std::string> load_auth_files(Loaded& loaded) {
 
 Result<DcsLogin> load_dcs_login(const std::string& path) {
   auto text = read_file(path);
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   while (!text->empty() && (text->back() == '\n' || text->back() == '\r')) text->pop_back();
   const size_t colon = text->find(':');
   if (colon == std::string::npos || colon == 0 || text->find('\n') != std::string::npos) {

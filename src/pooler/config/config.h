@@ -53,7 +53,7 @@ struct LoadFailure {
 
 // `running`: what a reload replaces. What it cannot do to single entries is a warning then, and not an error, and certificates
 // that are no use leave those that were.
-tl::expected<Loaded, LoadFailure> load_config(const std::string& path, const Loaded* running = nullptr);
+std::expected<Loaded, LoadFailure> load_config(const std::string& path, const Loaded* running = nullptr);
 // The files that the settings name, again: auth_file alone, or all. The errors; `loaded` is not to be used then.
 std::vector<std::string> load_userlist(Loaded& loaded);
 std::vector<std::string> load_auth_files(Loaded& loaded);

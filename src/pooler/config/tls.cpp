@@ -48,7 +48,7 @@ std::string openssl_reason() {
   return text;
 }
 
-tl::unexpected<Error> wrong(const std::string& setting, const std::string& value) {
+std::unexpected<Error> wrong(const std::string& setting, const std::string& value) {
   return fail(Errc::unavailable, setting + " \"" + value + "\": " + openssl_reason());
 }
 
@@ -120,9 +120,9 @@ Result<std::shared_ptr<TlsContext>> make_context(const Side& side, bool of_clien
   SSL_CTX_set_num_tickets(made, 0);
   SSL_CTX_set_mode(made, SSL_MODE_RELEASE_BUFFERS);  // an idle connection holds none
   SSL_CTX_set_default_passwd_cb(made, no_password);
-  if (auto ok = set_protocols(made, side); !ok) return tl::unexpected(ok.error());
-  if (auto ok = set_ciphers(made, side); !ok) return tl::unexpected(ok.error());
-  if (auto ok = set_certificate(made, side); !ok) return tl::unexpected(ok.error());
+  if (auto ok = set_protocols(made, side); !ok) return std::unexpected(ok.error());
+  if (auto ok = set_ciphers(made, side); !ok) return std::unexpected(ok.error());
+  if (auto ok = set_certificate(made, side); !ok) return std::unexpected(ok.error());
   if (!side.ca_file.empty() && SSL_CTX_load_verify_locations(made, side.ca_file.c_str(), nullptr) != 1) {
     return wrong(side.prefix + "_ca_file", side.ca_file);
   }
@@ -142,7 +142,7 @@ Result<std::shared_ptr<const TlsContext>> for_clients(const conf::PoolerSettings
   }
   if (verify && side.ca_file.empty()) return fail(Errc::invalid, "client_tls_sslmode requires client_tls_ca_file");
   auto made = make_context(side, true);
-  if (!made) return tl::unexpected(made.error());
+  if (!made) return std::unexpected(made.error());
   SSL_CTX* context = (*made)->handle;
   SSL_CTX_set_alpn_select_cb(context, choose_protocol, nullptr);
   SSL_CTX_set_dh_auto(context, 1);
@@ -162,7 +162,7 @@ Result<std::shared_ptr<const TlsContext>> for_servers(const conf::PoolerSettings
   const Side side = servers_side(settings);
   if (side.mode == conf::SslMode::disable) return nullptr;
   auto made = make_context(side, false);
-  if (!made) return tl::unexpected(made.error());
+  if (!made) return std::unexpected(made.error());
   SSL_CTX* context = (*made)->handle;
   if (SSL_CTX_set_alpn_protos(context, kProtocol, kProtocolSize) != 0) return fail(Errc::invalid, "server_tls: " + openssl_reason());
   if (side.mode >= conf::SslMode::verify_ca) {
@@ -192,9 +192,9 @@ Result<TlsContexts> load_tls(const conf::PoolerSettings& settings) {
   // Before the files are read: a change in between is a change for the next reload.
   if (settings.server_tls_sslmode != conf::SslMode::disable) made.servers_mark = mark_of(servers_side(settings));
   auto clients = for_clients(settings);
-  if (!clients) return tl::unexpected(clients.error());
+  if (!clients) return std::unexpected(clients.error());
   auto servers = for_servers(settings);
-  if (!servers) return tl::unexpected(servers.error());
+  if (!servers) return std::unexpected(servers.error());
   made.clients = std::move(*clients);
   made.servers = std::move(*servers);
   return made;

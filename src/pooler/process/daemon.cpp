@@ -36,7 +36,7 @@ Result<long> read_pid(const std::string& path) {
 
 Result<void> PidFile::check(const std::string& path) {
   auto pid = read_pid(path);
-  if (!pid) return tl::unexpected(pid.error());
+  if (!pid) return std::unexpected(pid.error());
   // Our own number, from before the machine or the container was started anew, is nobody else.
   if (*pid <= 0 || *pid == ::getpid() || *pid == ::getppid()) return {};
   if (::kill(static_cast<pid_t>(*pid), 0) != 0 && errno == ESRCH) return {};

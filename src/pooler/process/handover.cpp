@@ -19,7 +19,7 @@ Result<Inheritance> receive_inheritance() {
   os::close_inherited_descriptors(out.channel.get());
   for (;;) {
     auto message = os::receive_message(out.channel, kHandoverTimeout);
-    if (!message) return tl::unexpected(std::move(message.error()).context("could not receive the listening sockets"));
+    if (!message) return std::unexpected(std::move(message.error()).context("could not receive the listening sockets"));
     const std::string kind = message->word(0);
     if (kind == "listener") {
       out.listeners.push_back({message->descriptor.release(), message->word(1), message->word(2) == "1",

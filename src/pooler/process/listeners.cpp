@@ -204,7 +204,7 @@ Result<void> Listeners::open_unix(const conf::PoolerSettings& settings) {
     ::unlink(path.c_str());
   }
   auto fd = listen_on(address, size, "unix:" + path, settings, false);
-  if (!fd) return tl::unexpected(fd.error());
+  if (!fd) return std::unexpected(fd.error());
   sockets_.push_back({*fd, "unix:" + path, false, 0, true});
   if (abstract) return {};
   unix_path_ = path;

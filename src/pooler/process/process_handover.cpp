@@ -89,11 +89,11 @@ Result<void> Process::start_successor(const os::Fd& executable) {
   os::Invocation invocation = os::own_invocation();
   invocation.environment.push_back(fmt::format("{}={}", kHandoverVariable, ends[1]));
   const auto successor = os::start_sibling(executable, std::move(invocation), os::Fd(ends[1]));
-  if (!successor) return tl::unexpected(successor.error());
+  if (!successor) return std::unexpected(successor.error());
   auto done = send_inheritance(channel).and_then([&] { return switch_to_successor(channel, *successor); });
   if (!done) {
     os::send_signal(*successor, SIGKILL);
-    return tl::unexpected(std::move(done.error()).context("the new process failed"));
+    return std::unexpected(std::move(done.error()).context("the new process failed"));
   }
   log::info("pooler", "process {} accepts new clients; this one exits when its {} clients have disconnected",
             successor->pid, limits_.clients());
@@ -116,7 +116,7 @@ Result<void> Process::send_inheritance(const os::Fd& channel) {
 
 Result<void> Process::switch_to_successor(const os::Fd& channel, const os::ProcessId& successor) {
   if (const auto ready = os::expect_message(channel, "ready", kHandoverTimeout); !ready)
-    return tl::unexpected(ready.error());
+    return std::unexpected(ready.error());
   const std::lock_guard reloading(reloading_);
   http_.reset();
   auto done = os::send_message(channel, {"accept"})
@@ -153,7 +153,7 @@ Result<void> Process::take_over_from_predecessor() {
   const auto exchange = [this](const char* message, const char* reply) {
     return os::send_message(inherited_.channel, {message})
         .and_then([&] { return os::expect_message(inherited_.channel, reply, kHandoverTimeout); })
-        .map([](const os::ControlMessage&) {});
+        .transform([](const os::ControlMessage&) {});
   };
   if (auto accepted = exchange("ready", "accept"); !accepted) return accepted;
   if (auto serving = serve_http(settings.http_listen); !serving) return serving;

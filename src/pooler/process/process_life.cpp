@@ -155,7 +155,7 @@ Result<std::string> Process::set(std::string_view key, std::string_view value) {
   std::lock_guard reloading(reloading_);
   const std::shared_ptr<const Loaded> running = loaded();
   Loaded fresh = *running;
-  if (auto changed = conf::set_setting(fresh.config.settings, key, value); !changed) return tl::unexpected(changed.error());
+  if (auto changed = conf::set_setting(fresh.config.settings, key, value); !changed) return std::unexpected(changed.error());
   fresh.config.set_at.insert_or_assign(std::string(key), "SET");
   if (key.starts_with("auth_")) {
     if (std::vector<std::string> errors = load_auth_files(fresh); !errors.empty()) return fail(Errc::invalid, errors.front());
@@ -175,7 +175,7 @@ Result<std::string> Process::set(std::string_view key, std::string_view value) {
   }
   if (auto applied = apply(std::move(fresh)); !applied) {
     (void)apply(*running);
-    return tl::unexpected(applied.error());
+    return std::unexpected(applied.error());
   }
   forward({"SET", std::string(key), std::string(value)}, {});
   return notice;

@@ -93,12 +93,14 @@ def test_every_file_has_a_checksum_and_the_licences(dist):
     assert len(checked) == 6
     for package in DIST.glob("pgdba*"):
         listing = run(*{".deb": ("dpkg-deb", "--contents"), ".rpm": ("rpm", "-qlvp"), ".gz": ("tar", "-tvf")}[package.suffix], package)
-        assert len(re.findall(r"doc/pgdba/licenses/\S+", listing)) == 9, package
+        assert len(re.findall(r"doc/pgdba/licenses/\S+", listing)) == 8, package
         assert all(re.search(r" (root|0)[/ ]+(root|0) ", line) for line in listing.splitlines()), package
 
 
-def test_the_symbol_check_rejects_an_ordinary_build(program):
-    done = subprocess.run([ROOT / "tools" / "check-portable", program], capture_output=True, text=True, timeout=60)
+def test_the_symbol_check_rejects_a_program_with_shared_libraries(tmp_path):
+    (tmp_path / "main.cpp").write_text("#include <iostream>\nint main() { std::cout << 1; }\n")
+    run("c++", tmp_path / "main.cpp", "-o", tmp_path / "program")
+    done = subprocess.run([ROOT / "tools" / "check-portable", tmp_path / "program"], capture_output=True, text=True, timeout=60)
     assert done.returncode == 1 and "needs libstdc++.so.6" in done.stderr and "needs symbol version GLIBCXX" in done.stderr
 
 

@@ -11,7 +11,7 @@ import pytest
 CLIENTS = pathlib.Path(__file__).resolve().parents[1] / "clients"
 JDBC = "/usr/share/java/postgresql.jar"
 # The versions that the programs were written for.
-NODE_PACKAGES = ["pg@8.23.1", "postgres@4.3.0"]
+NODE_PACKAGES = ["pg@8.23.1", "postgres@4.4.0"]
 
 
 def need(program, packages):

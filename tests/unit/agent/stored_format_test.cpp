@@ -26,7 +26,7 @@ struct FakeStore : dcs::Store {
     if (fails.empty()) co_return now;
     Error next = std::move(fails.front());
     fails.pop_front();
-    co_return tl::unexpected(std::move(next));
+    co_return std::unexpected(std::move(next));
   }
   Task<Result<dcs::TxnResult>> txn(dcs::Txn, BootTime) override {
     ++writes;

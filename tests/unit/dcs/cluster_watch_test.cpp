@@ -51,7 +51,7 @@ struct FakeStore : dcs::Store {
     EXPECT_EQ(read, dcs::Read::linearizable);
     ++readings;
     co_await loop.sleep_for(1ms);
-    if (fails) co_return tl::unexpected(*fails);
+    if (fails) co_return std::unexpected(*fails);
     co_return now;
   }
   Task<Result<dcs::TxnResult>> txn(dcs::Txn, BootTime) override { co_return fail(Errc::bug, "not here"); }

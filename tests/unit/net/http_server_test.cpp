@@ -423,7 +423,7 @@ TEST_F(HttpServerTest, tls_with_client_certificates) {
   Loop mine;
   auto ask = [&](TlsClientOptions tls, std::string host) -> Task<Result<Response>> {
     auto context = TlsContext::client(tls);
-    if (!context) co_return tl::unexpected(context.error());
+    if (!context) co_return std::unexpected(context.error());
     HttpClient client(mine, *context);
     Url url = parse_url("https://" + host + ":" + std::to_string(port) + "/t").value();
     auto first = co_await client.request(url, {}, mine.after(2s));

@@ -42,7 +42,7 @@ Outcome<void> check_address_change(const AddressChange& change, const Membership
 Result<void> publish_address(net::Loop& loop, const AddressChange& change) {
   const NodeFile& node = change.node;
   const auto cluster = query_membership(loop, node);
-  if (!cluster) return tl::unexpected(cluster.error());
+  if (!cluster) return std::unexpected(cluster.error());
   if (auto good = check_address_change(change, *cluster); !good) return fail(Errc::denied, good.error().text);
   const BootTime deadline = loop.after(10s);
   EtcdMembers etcd(loop, node, cluster->source);
@@ -55,15 +55,15 @@ Result<void> publish_address(net::Loop& loop, const AddressChange& change) {
     if (!done) return done;
   }
   auto store = open_store(loop, node);
-  if (!store) return tl::unexpected(store.error());
+  if (!store) return std::unexpected(store.error());
   return net::run_blocking(loop, put_server(**store, node.cluster, node.self, deadline), deadline);
 }
 
 Result<void> write_address_files(net::Loop& loop, const NodeFile& node) {
   const auto key = os::read_file(node.certificate()).and_then(net::public_key_of);
-  if (!key) return tl::unexpected(key.error());
+  if (!key) return std::unexpected(key.error());
   const auto certificate = net::run_blocking(loop, new_certificate(loop, node, *key), loop.after(20s));
-  if (!certificate) return tl::unexpected(certificate.error());
+  if (!certificate) return std::unexpected(certificate.error());
   if (auto done = os::write_atomic(node.certificate(), *certificate, 0644); !done) return done;
   if (auto done = node.self.etcd ? write_etcd_urls(node) : Result<void>(); !done) return done;
   return ensure_secrets(node).and_then([&](const Secrets& secrets) { return write_settings(node, secrets, false); });
@@ -79,7 +79,7 @@ Outcome<void> apply_address(Context& context, const AddressChange& change, const
   };
   {
     const os::ActAs act(owner);
-    auto done = os::write_atomic(previous_address_file(node), join(change.addresses, " ")).map_error(failure);
+    auto done = os::write_atomic(previous_address_file(node), join(change.addresses, " ")).transform_error(failure);
     // Another server signs a certificate only for the address in the server list.
     if (done && !node.self.authority) done = publish();
     if (!done) return done;
@@ -88,26 +88,26 @@ Outcome<void> apply_address(Context& context, const AddressChange& change, const
     if (!done) return done;
   }
   if (node.self.etcd) {
-    if (auto done = start_services(node, {"etcd"}, owner); !done) return done.map_error(failure);
+    if (auto done = start_services(node, {"etcd"}, owner); !done) return done.transform_error(failure);
   }
   if (auto done = publish(); !done) return done;
-  return os::remove_tree(previous_address_file(node)).map_error(failure);
+  return os::remove_tree(previous_address_file(node)).transform_error(failure);
 }
 
 }  // namespace
 
 Done node_set_address(Context& context, const NodeOptions& options) {
-  if (auto root = need_root(); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return std::unexpected(root.error());
   const auto node = find_node(options);
-  if (!node) return tl::unexpected(node.error());
-  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
+  if (!node) return std::unexpected(node.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return std::unexpected(own.error());
   if (node->self.role == Role::pooler)
     return give_up(Exit::refused, "a pooler host has to join again to change its address",
                    fmt::format("sudo pgdba node replace {0} --cluster {1}   (on a data server; then here: sudo pgdba "
                                "node reset --cluster {1})",
                                node->self.name, node->cluster));
   const auto address = choose_address(options.address);
-  if (!address) return tl::unexpected(address.error());
+  if (!address) return std::unexpected(address.error());
   const bool unchanged = *address == node->self.address && !os::exists(previous_address_file(*node));
   if (unchanged) {
     context.progress.say(fmt::format("{} already has the address {}", node->self.name, *address));
@@ -117,10 +117,10 @@ Done node_set_address(Context& context, const NodeOptions& options) {
   change.addresses.push_back(node->self.address);
   const auto cluster = query_membership(context.loop, *node);
   if (!cluster && !node->self.authority)
-    return tl::unexpected(as_failure(cluster.error(), "sudo pgdba node list --cluster " + node->cluster));
+    return std::unexpected(as_failure(cluster.error(), "sudo pgdba node list --cluster " + node->cluster));
   const Membership known = cluster.value_or(Membership{{}, node->servers, {}});
   change.node.self.address = *address;
-  if (auto good = check_address_change(change, known); !good) return tl::unexpected(good.error());
+  if (auto good = check_address_change(change, known); !good) return std::unexpected(good.error());
   change.addresses.push_back(*address);
   change.node.servers = known.servers;
   std::ranges::find(change.node.servers, node->self.name, &Server::name)->address = *address;
@@ -132,16 +132,16 @@ Done node_set_address(Context& context, const NodeOptions& options) {
     return Exit::done;
   }
   if (auto sure = context.progress.confirm(fmt::format("This will {}. {}", plan, kNotOnCopy)); !sure)
-    return tl::unexpected(sure.error());
-  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
+    return std::unexpected(sure.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return std::unexpected(own.error());
   const auto owner = prepare_server(context, *node);
-  if (!owner) return tl::unexpected(owner.error());
+  if (!owner) return std::unexpected(owner.error());
   if (auto done = stop_services(*node, kAllServices, *owner, 60s); !done)
-    return tl::unexpected(as_failure(done.error(), how_to_see_logs(*node)));
+    return std::unexpected(as_failure(done.error(), how_to_see_logs(*node)));
   if (auto own = refuse_registered_copy(context, *node, from_seconds(options.timeout_s)); !own)
-    return tl::unexpected(own.error());
+    return std::unexpected(own.error());
   const BootTime deadline = context.loop.after(from_seconds(options.timeout_s));
-  if (auto done = apply_address(context, change, *owner, deadline); !done) return tl::unexpected(done.error());
+  if (auto done = apply_address(context, change, *owner, deadline); !done) return std::unexpected(done.error());
   context.progress.phase(fmt::format("{} has the address {}", node->self.name, *address));
   return start_and_verify(context, change.node, *owner, deadline);
 }

@@ -57,18 +57,18 @@ Result<void> write_files(NodeFile& node, StandbySite* site) {
   auto authority = read_authority(node);
   if (!authority && authority.error().code == Errc::not_found) {
     authority = net::make_authority(node.cluster);
-    if (!authority) return tl::unexpected(authority.error());
+    if (!authority) return std::unexpected(authority.error());
     if (auto done = os::write_atomic(node.authority_certificate(), authority->certificate, 0644); !done) return done;
     if (auto done = os::write_atomic(node.authority_key(), authority->key.reveal()); !done) return done;
   }
-  if (!authority) return tl::unexpected(authority.error());
+  if (!authority) return std::unexpected(authority.error());
   if (auto linked = site != nullptr ? site->link(node) : Result<void>(); !linked) return linked;
   auto secrets = ensure_secrets(node);
-  if (!secrets) return tl::unexpected(secrets.error());
+  if (!secrets) return std::unexpected(secrets.error());
   auto pair = net::make_key_pair();
-  if (!pair) return tl::unexpected(pair.error());
+  if (!pair) return std::unexpected(pair.error());
   auto certificate = net::sign_server(*authority, pair->public_key, node.self.name, node.self.address);
-  if (!certificate) return tl::unexpected(certificate.error());
+  if (!certificate) return std::unexpected(certificate.error());
   if (auto done = write_certificates(node, authority->certificate, *certificate, pair->private_key); !done) return done;
   if (auto done = os::write_atomic(node.etcd_yaml(), etcd_text(node, {first_member(node), false})); !done) return done;
   return write_settings(node, *secrets, true);
@@ -80,11 +80,11 @@ Outcome<void> adopt(Context& context, const NodeFile& node, const os::Identity& 
     const os::ActAs act(identity);
     return ensure_secrets(node);
   }();
-  if (!secrets) return tl::unexpected(as_failure(secrets.error()));
+  if (!secrets) return std::unexpected(as_failure(secrets.error()));
   const BootTime deadline = context.loop.after(5min);  // it may have to recover from a crash
   auto old =
       net::run_blocking(context.loop, let_members_in(context.loop, node, *secrets, identity, deadline), deadline);
-  if (!old) return tl::unexpected(as_failure(old.error()));
+  if (!old) return std::unexpected(as_failure(old.error()));
   if (!old->empty())
     context.progress.warn(
         fmt::format("MD5 password hashes cannot be used to log in: set the passwords of {} again", join(*old, ", ")));
@@ -103,8 +103,8 @@ Outcome<void> store_defaults(Context& context, const NodeFile& node, bool requir
 
 Outcome<void> finish(Context& context, NodeFile& node, bool require_tls, BootTime deadline) {
   auto certificate = os::read_file(node.certificate());
-  const auto ends = certificate ? net::certificate_ends(*certificate) : tl::unexpected(certificate.error());
-  if (!ends) return tl::unexpected(as_failure(ends.error()));
+  const auto ends = certificate ? net::certificate_ends(*certificate) : std::unexpected(certificate.error());
+  if (!ends) return std::unexpected(as_failure(ends.error()));
   node.self.certificate_ends = format_utc(*ends);
   node.servers = {node.self};
   if (auto listed = enlist_self(context, node, deadline); !listed) return listed;
@@ -117,10 +117,10 @@ Outcome<void> finish(Context& context, NodeFile& node, bool require_tls, BootTim
     context.progress.say("The adopted server keeps its settings. To review them: sudo pgdba cluster config tune");
   auto secrets = ensure_secrets(node);
   // From now on, no server runs initdb.
-  auto done = secrets ? write_settings(node, *secrets, false) : Result<void>(tl::unexpected(secrets.error()));
+  auto done = secrets ? write_settings(node, *secrets, false) : Result<void>(std::unexpected(secrets.error()));
   if (done) done = mark_half_made(node, false);
   if (done) done = os::remove_tree(StandbySite::offer_file(node));
-  if (!done) return tl::unexpected(as_failure(done.error()));
+  if (!done) return std::unexpected(as_failure(done.error()));
   return {};
 }
 
@@ -138,7 +138,7 @@ Outcome<void> plan_data(Context& context, const NodeOptions& options, NodeFile& 
     return {};
   }
   auto settings = settings_of_data(node);
-  if (!settings) return tl::unexpected(as_failure(settings.error()));
+  if (!settings) return std::unexpected(as_failure(settings.error()));
   node.adopted = std::move(*settings);
   return {};
 }
@@ -147,22 +147,22 @@ Outcome<std::string> create_first_server(Context& context, const NodeOptions& op
   if (auto problem = problem_with_name(options.cluster))
     return give_up(Exit::usage, fmt::format("--cluster {} {}", options.cluster, *problem),
                    "sudo pgdba node create --cluster prod");
-  if (auto root = need_root(); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return std::unexpected(root.error());
   auto node = plan_node(options, options.cluster);
-  if (!node) return tl::unexpected(node.error());
-  if (auto known = check_known_pg_version(node->pg_major); !known) return tl::unexpected(as_failure(known.error()));
+  if (!node) return std::unexpected(node.error());
+  if (auto known = check_known_pg_version(node->pg_major); !known) return std::unexpected(as_failure(known.error()));
   node->self.etcd = node->self.authority = true;
   node->servers = {node->self};
   node->retry_transactions = true;
   const bool again = half_made(*node);
   if (!again) {
-    if (auto good = check_server(*node); !good) return tl::unexpected(good.error());
+    if (auto good = check_server(*node); !good) return std::unexpected(good.error());
     warn_about_server(context, *node);
   }
   auto identity = os::choose_identity(node->data());  // its owner, if it is there
-  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (!identity) return std::unexpected(as_failure(identity.error()));
   if (auto planned = plan_data(context, options, *node, *identity, site); !planned)
-    return tl::unexpected(planned.error());
+    return std::unexpected(planned.error());
   if (context.progress.dry_run() && site != nullptr) {
     context.progress.plan(fmt::format("would create cluster {} with this server, {} at {}, as a standby site of {}\n",
                                       node->cluster, node->self.name, node->self.address, site->token().address));
@@ -175,29 +175,29 @@ Outcome<std::string> create_first_server(Context& context, const NodeOptions& op
   if (!node->data_dir.empty() && !again) {
     auto sure = context.progress.confirm(fmt::format(
         "Role {} in {} will get a new password, and clients will need TLS. Continue?", kSuperuser, node->data_dir));
-    if (!sure) return tl::unexpected(sure.error());
+    if (!sure) return std::unexpected(sure.error());
   }
   const auto timeout = from_seconds(options.timeout_s);
   BootTime deadline = context.loop.after(timeout);
-  if (auto made = make_directories(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
+  if (auto made = make_directories(*node, *identity); !made) return std::unexpected(as_failure(made.error()));
   {
     const os::ActAs act(*identity);
-    if (auto done = write_files(*node, site); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = write_files(*node, site); !done) return std::unexpected(as_failure(done.error()));
   }
   context.progress.phase(fmt::format("{}: files in {}, data in {}", node->cluster, node->directory(), node->state()));
   if (!node->data_dir.empty() && !problem_with_data(node->data_dir)) {
-    if (auto done = adopt(context, *node, *identity); !done) return tl::unexpected(done.error());
+    if (auto done = adopt(context, *node, *identity); !done) return std::unexpected(done.error());
   }
   if (auto done = start_services(*node, kAllServices, *identity); !done)
-    return tl::unexpected(as_failure(done.error()));
+    return std::unexpected(as_failure(done.error()));
   const os::ActAs act(*identity);
   if (site != nullptr) {
-    if (auto done = site->wait_until_streaming(*node, timeout); !done) return tl::unexpected(done.error());
+    if (auto done = site->wait_until_streaming(*node, timeout); !done) return std::unexpected(done.error());
     deadline = context.loop.after(timeout);
   }
-  if (auto done = finish(context, *node, options.require_tls, deadline); !done) return tl::unexpected(done.error());
+  if (auto done = finish(context, *node, options.require_tls, deadline); !done) return std::unexpected(done.error());
   auto line = join_line(context, *node, 2);
-  if (!line) return tl::unexpected(line.error());
+  if (!line) return std::unexpected(line.error());
   print_connection(context, *node);
   context.progress.say("On each of two more servers, within an hour:");
   return line;
@@ -209,7 +209,7 @@ Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
   if (options.token.empty() && options.cluster.empty())
     return give_up(Exit::usage, "--cluster is required", "sudo pgdba node create --cluster prod");
   if (options.token.empty()) return create_first_server(context, options, nullptr);
-  if (auto root = need_root(); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return std::unexpected(root.error());
   const auto token = read_token(context, options.token);
   if (!token)
     return give_up(token.error().exit, token.error().text, "sudo pgdba node token --standby   on the first site");
@@ -220,9 +220,9 @@ Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
 }
 
 Outcome<std::string> node_token(Context& context, const NodeOptions& options) {
-  if (auto root = need_root(); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return std::unexpected(root.error());
   auto node = find_node(options);
-  if (!node) return tl::unexpected(node.error());
+  if (!node) return std::unexpected(node.error());
   if (!node->self.authority) {
     std::vector<std::string> able;
     for (const Server& server : node->servers) {
@@ -232,11 +232,11 @@ Outcome<std::string> node_token(Context& context, const NodeOptions& options) {
                    fmt::format("sudo pgdba node token   on {}", join(able, " or ")));
   }
   auto identity = os::choose_identity(node->state());
-  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (!identity) return std::unexpected(as_failure(identity.error()));
   const os::ActAs act(*identity);
   if (options.standby) return standby_site_line(context, *node);
   auto line = join_line(context, *node, options.servers, parse_role(options.role).value_or(Role::data));
-  if (!line) return tl::unexpected(line.error());
+  if (!line) return std::unexpected(line.error());
   context.progress.say(fmt::format("On {}, within an hour:", options.servers == 1
                                                                  ? "the new server"
                                                                  : fmt::format("{} new servers", options.servers)));

@@ -34,16 +34,16 @@ struct Admitted {
   Admission admission;
 };
 
-tl::unexpected<Failure> join_failure(const Token& token, const NodeFile& node, const Error& error) {
+std::unexpected<Failure> join_failure(const Token& token, const NodeFile& node, const Error& error) {
   const std::string flag = node.self.has_data() ? "" : fmt::format(" --role {}", role_name(node.self.role));
-  return tl::unexpected(
+  return std::unexpected(
       as_failure(error, fmt::format("sudo pgdba node token{}   on {} creates a new token", flag, token.address)));
 }
 
 Result<Requirements> query_requirements(net::Loop& loop, const Token& token, const NodeFile& node) {
   const BootTime deadline = loop.after(25s);
   const auto authority = net::run_blocking(loop, fetch_authority(loop, token, deadline), deadline);
-  if (!authority) return tl::unexpected(authority.error());
+  if (!authority) return std::unexpected(authority.error());
   const Temporary file(*authority);
   if (!file.good()) return fail(Errc::denied, "could not write to /tmp");
   const JoinRequest request{token.secret,  node.self.name,      node.self.address, {},
@@ -56,7 +56,7 @@ Result<Requirements> query_requirements(net::Loop& loop, const Token& token, con
 Outcome<std::vector<ProposedSetting>> compare_with_cluster(Context& context, const NodeOptions& options,
                                                            const Token& token, NodeFile& node,
                                                            const os::Identity& user) {
-  if (auto good = check_source_address(node, token.address); !good) return tl::unexpected(good.error());
+  if (auto good = check_source_address(node, token.address); !good) return std::unexpected(good.error());
   auto required = query_requirements(context.loop, token, node);
   if (const auto major = required ? std::nullopt : required_major_version(required.error())) {
     const auto installed =
@@ -113,12 +113,12 @@ class EtcdEntry {
   Result<bool> advance() {
     const BootTime deadline = context_.loop.after(6s);
     auto members = net::run_blocking(context_.loop, members_.list(deadline), deadline);
-    if (!members) return tl::unexpected(members.error());
+    if (!members) return std::unexpected(members.error());
     const std::string me = https(node_.self.address, kEtcdPeerPort);
     const EtcdStep step = next_step(*members, me);
     if (step.kind == EtcdStep::Kind::add_me) {
       members = net::run_blocking(context_.loop, members_.add_learner(me, deadline), deadline);
-      if (!members) return tl::unexpected(members.error());
+      if (!members) return std::unexpected(members.error());
     } else if (step.kind == EtcdStep::Kind::promote_other) {
       return ended(net::run_blocking(context_.loop, members_.promote(step.member, deadline), deadline));
     }
@@ -139,7 +139,7 @@ class EtcdEntry {
 
  private:
   static Result<bool> ended(const Result<void>& step) {
-    return step ? Result<bool>(false) : tl::unexpected(step.error());
+    return step ? Result<bool>(false) : std::unexpected(step.error());
   }
 
   Context& context_;
@@ -173,7 +173,7 @@ Outcome<void> report_strict_default(Context& context, const NodeFile& node, Boot
   Rest rest(context.loop, target.credentials, target.tls);
   return wait_until(node, deadline, "strict mode", [&]() -> Result<void> {
     const auto config = read_dynamic_config(context, node);
-    if (!config) return tl::unexpected(config.error());
+    if (!config) return std::unexpected(config.error());
     const Sight status = client::observe(rest, target, 1s);
     if (status.standby_cluster()) return {};
     if (wire::parse_strict_default(*config).applied)
@@ -192,10 +192,10 @@ Outcome<void> report_strict_default(Context& context, const NodeFile& node, Boot
 Done verify_joined(Context& context, const NodeFile& node, const os::Identity& owner, BootTime deadline) {
   if (!node.self.has_data()) return verify_services(context, node, owner, deadline);
   const os::ActAs act(owner);
-  if (auto follows = wait_counted_on(context, node, deadline); !follows) return tl::unexpected(follows.error());
+  if (auto follows = wait_counted_on(context, node, deadline); !follows) return std::unexpected(follows.error());
   const auto served = wait_write(context, node, deadline, "a write through this server's pooler was acknowledged");
-  if (!served) return tl::unexpected(served.error());
-  return report_strict_default(context, node, deadline).map([] { return Exit::done; });
+  if (!served) return std::unexpected(served.error());
+  return report_strict_default(context, node, deadline).transform([] { return Exit::done; });
 }
 
 // The services run as `postgres`. Without PostgreSQL, no package has created that account.
@@ -207,7 +207,7 @@ Result<os::Identity> create_service_user(const NodeFile& node) {
   if (rpm && ::getpwuid(kRpmUserId) == nullptr) command.push_back(fmt::format("--uid={}", kRpmUserId));
   command.emplace_back("postgres");
   auto created = run_for_output(command);
-  if (!created) return tl::unexpected(std::move(created.error()).context("could not create the user postgres"));
+  if (!created) return std::unexpected(std::move(created.error()).context("could not create the user postgres"));
   return os::choose_identity(node.state());
 }
 
@@ -229,21 +229,21 @@ Outcome<Token> read_token(const Context& context, const std::string& text) {
 }
 
 Done node_join(Context& context, const NodeOptions& options) {
-  if (auto root = need_root(); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return std::unexpected(root.error());
   auto token = read_token(context, options.token);
-  if (!token) return tl::unexpected(token.error());
+  if (!token) return std::unexpected(token.error());
   select_cluster(context, token->cluster);
   auto node = plan_node(options, token->cluster);
-  if (!node) return tl::unexpected(node.error());
+  if (!node) return std::unexpected(node.error());
   if (!half_made(*node)) {
-    if (auto good = check_server(*node); !good) return tl::unexpected(good.error());
+    if (auto good = check_server(*node); !good) return std::unexpected(good.error());
     warn_about_server(context, *node);
   }
   const bool needs_user = !node->self.has_data() && ::getpwnam("postgres") == nullptr;
   auto identity = needs_user ? Result<os::Identity>(os::current_identity()) : os::choose_identity(node->state());
-  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (!identity) return std::unexpected(as_failure(identity.error()));
   const auto lowered = compare_with_cluster(context, options, *token, *node, *identity);
-  if (!lowered) return tl::unexpected(lowered.error());
+  if (!lowered) return std::unexpected(lowered.error());
   if (context.progress.dry_run()) {
     context.progress.plan(fmt::format("would join cluster {} at {} as {} with the address {}\n", token->cluster,
                                       token->address, node->self.name, node->self.address));
@@ -252,7 +252,7 @@ Done node_join(Context& context, const NodeOptions& options) {
   const auto timeout = from_seconds(options.timeout_s);
   const BootTime deadline = context.loop.after(timeout);
   auto admitted = ask(context, *token, *node);
-  if (!admitted) return tl::unexpected(admitted.error());
+  if (!admitted) return std::unexpected(admitted.error());
   const auto apart = std::chrono::abs(context.loop.wall_now() - admitted->admission.now);
   if (apart > 5s)
     context.progress.warn(fmt::format("the clocks of {} and this server differ by {}: install chrony on both",
@@ -263,29 +263,29 @@ Done node_join(Context& context, const NodeOptions& options) {
   context.progress.phase(fmt::format("{} accepted the join request of {}", token->address, node->self.name));
 
   if (needs_user) identity = create_service_user(*node);
-  if (!identity) return tl::unexpected(as_failure(identity.error()));
-  if (auto made = make_directories(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
+  if (!identity) return std::unexpected(as_failure(identity.error()));
+  if (auto made = make_directories(*node, *identity); !made) return std::unexpected(as_failure(made.error()));
   {
     const os::ActAs act(*identity);
-    if (auto done = write_files(*node, *admitted); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = write_files(*node, *admitted); !done) return std::unexpected(as_failure(done.error()));
     if (auto done = apply_downsizing(context, *node, token->address, *lowered, deadline); !done)
-      return tl::unexpected(done.error());
+      return std::unexpected(done.error());
   }
   if (auto done = start_services(*node, {"agent", "pooler", "keeper"}, *identity); !done)
-    return tl::unexpected(as_failure(done.error()));
+    return std::unexpected(as_failure(done.error()));
   if (node->self.etcd) {
     EtcdEntry entry(context, *node, *identity);
     auto in = wait_until(*node, deadline, "etcd to add this server", [&]() -> Result<void> {
       auto there = entry.advance();
-      if (!there) return tl::unexpected(there.error());
+      if (!there) return std::unexpected(there.error());
       return *there ? Result<void>{} : fail(Errc::unavailable, "the membership change is still in progress");
     });
-    if (!in) return tl::unexpected(in.error());
+    if (!in) return std::unexpected(in.error());
     context.progress.phase("this server is an etcd member");
   }
   if (auto verified = verify_joined(context, *node, *identity, deadline); !verified) return verified;
   const os::ActAs act(*identity);
-  if (auto done = mark_half_made(*node, false); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = mark_half_made(*node, false); !done) return std::unexpected(as_failure(done.error()));
   print_connection(context, *node);
   return Exit::done;
 }

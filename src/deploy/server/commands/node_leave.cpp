@@ -28,7 +28,7 @@ template <class T>
 Outcome<T> ask(Context& context, Task<Result<T>> task, std::string_view what) {
   auto answer = net::run_blocking(context.loop, std::move(task), context.loop.after(10s));
   if (answer) return std::move(*answer);
-  return tl::unexpected(
+  return std::unexpected(
       as_failure(std::move(answer.error()).context(what),
                  "pgdba node list   or, if most servers are permanently lost: sudo pgdba node recover"));
 }
@@ -53,7 +53,7 @@ bool answers(Context& context, EtcdMembers& etcd, const NodeFile& node, const Et
 // that answers takes the place of a voter.
 Outcome<Places> check_quorum(Context& context, EtcdMembers& etcd, const NodeFile& node, const Server& leaving) {
   auto members = ask(context, etcd.list(context.loop.after(6s)), "etcd");
-  if (!members) return tl::unexpected(members.error());
+  if (!members) return std::unexpected(members.error());
   Places out;
   out.members = members->size();
   bool votes = false;
@@ -133,7 +133,7 @@ Result<std::string> read_cluster_key(net::Loop& loop, dcs::Store& store, const N
   const std::string key = wire::key_prefix("service", node.cluster).append(name);
   const BootTime deadline = loop.after(3s);
   const auto range = net::run_blocking(loop, store.range_prefix(key, dcs::Read::linearizable, deadline), deadline);
-  if (!range) return tl::unexpected(range.error());
+  if (!range) return std::unexpected(range.error());
   const auto entry = std::ranges::find(range->kvs, key, &dcs::KeyValue::key);
   return entry == range->kvs.end() ? std::string() : entry->value;
 }
@@ -155,9 +155,9 @@ Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Ident
                          Duration timeout) {
   EtcdMembers etcd(context.loop, node);
   auto store = open_store(context.loop, node);
-  if (!store) return tl::unexpected(as_failure(store.error()));
+  if (!store) return std::unexpected(as_failure(store.error()));
   auto places = check_quorum(context, etcd, node, self);
-  if (!places) return tl::unexpected(places.error());
+  if (!places) return std::unexpected(places.error());
   if (only_looks(context, self, node)) return {};
   const std::string data =
       node.data_dir.empty() ? fmt::format("in {} will be deleted", node.state()) : "will be kept in " + node.data_dir;
@@ -168,13 +168,13 @@ Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Ident
     return sure;
   // The agent needs etcd for its switchover before it exits.
   if (auto done = stop_services(node, {"agent", "pooler", "keeper"}, identity, timeout); !done)
-    return tl::unexpected(as_failure(done.error()));
+    return std::unexpected(as_failure(done.error()));
   if (auto own = refuse_registered_copy(context, node, timeout); !own) return own;
   if (self.has_data()) context.progress.phase("PostgreSQL is stopped; another server is the leader");
   if (auto done = forget(context, etcd, **store, node, self, *places); !done) return done;
   report_strict_mode(context, **store, node, self);
-  if (auto done = stop_services(node, {"etcd"}, identity, 20s); !done) return tl::unexpected(as_failure(done.error()));
-  if (auto done = remove_everything(node); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = stop_services(node, {"etcd"}, identity, 20s); !done) return std::unexpected(as_failure(done.error()));
+  if (auto done = remove_everything(node); !done) return std::unexpected(as_failure(done.error()));
   context.progress.phase(fmt::format("{} has left {}", self.name, node.cluster));
   return {};
 }
@@ -185,7 +185,7 @@ Outcome<void> wait_unregistered(Context& context, dcs::Store& store, const NodeF
   bool registered = false;
   auto done = wait_until(node, context.loop.after(timeout), "etcd", [&]() -> Result<void> {
     const auto value = read_cluster_key(context.loop, store, node, wire::keys::member(server.name));
-    if (!value) return tl::unexpected(value.error());
+    if (!value) return std::unexpected(value.error());
     if (value->empty()) return {};
     if (!std::exchange(registered, true))
       context.progress.say(fmt::format("waiting for the lease of {} to expire", server.name));
@@ -227,9 +227,9 @@ Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& 
   }
   EtcdMembers etcd(context.loop, node);
   auto store = open_store(context.loop, node);
-  if (!store) return tl::unexpected(as_failure(store.error()));
+  if (!store) return std::unexpected(as_failure(store.error()));
   auto places = check_quorum(context, etcd, node, dead);
-  if (!places) return tl::unexpected(places.error());
+  if (!places) return std::unexpected(places.error());
   if (only_looks(context, dead, node)) return {};
   if (auto sure = context.progress.confirm(
           fmt::format("Remove {} permanently? If it returns, it will have to join again.", dead.name));
@@ -246,17 +246,17 @@ Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& 
 }  // namespace
 
 Done node_leave(Context& context, const NodeOptions& options) {
-  if (auto root = need_root(); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return std::unexpected(root.error());
   auto node = find_node(options);
-  if (!node) return tl::unexpected(node.error());
-  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
+  if (!node) return std::unexpected(node.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return std::unexpected(own.error());
   auto identity = os::choose_identity(node->state());
   auto store = open_store(context.loop, *node);
-  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (!identity) return std::unexpected(as_failure(identity.error()));
   if (node->self.role == Role::pooler) return leave_as_pooler_host(context, *node, *identity, options);
-  if (!store) return tl::unexpected(as_failure(store.error()));
+  if (!store) return std::unexpected(as_failure(store.error()));
   auto servers = ask(context, read_servers(**store, node->cluster, context.loop.after(6s)), "etcd");
-  if (!servers) return tl::unexpected(servers.error());
+  if (!servers) return std::unexpected(servers.error());
   node->servers = std::move(*servers);
   const std::string name = options.server.empty() ? node->self.name : options.server;
   const auto leaving = std::ranges::find(node->servers, name, &Server::name);
@@ -280,7 +280,7 @@ Done node_leave(Context& context, const NodeOptions& options) {
   const auto timeout = from_seconds(options.timeout_s);
   auto done = name == node->self.name ? leave_here(context, *node, *identity, server, timeout)
                                       : forget_dead(context, *node, server, timeout);
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   return Exit::done;
 }
 
@@ -297,7 +297,7 @@ Outcome<std::string> node_replace(Context& context, const NodeOptions& options) 
     }
   }
   auto gone = node_leave(context, options);
-  if (!gone) return tl::unexpected(gone.error());
+  if (!gone) return std::unexpected(gone.error());
   if (context.progress.dry_run()) return std::string();
   return node_token(context, replacement);
 }

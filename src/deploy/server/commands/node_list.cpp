@@ -24,7 +24,7 @@ std::optional<std::string> etcd_role(const EtcdQuorum& quorum, const Server& ser
 
 Outcome<ServerList> list_servers(Context& context, const NodeOptions& options) {
   auto node = find_node(options);
-  if (!node) return tl::unexpected(node.error());
+  if (!node) return std::unexpected(node.error());
   node->servers = newest_servers(context, *node);
   const Target target = node_target(*node);
   Rest rest(context.loop, target.credentials, target.tls);
@@ -45,7 +45,7 @@ Outcome<ServerList> list_servers(Context& context, const NodeOptions& options) {
 
 Outcome<ServerStatus> server_status(Context& context, const NodeOptions& options) {
   auto node = find_node(options);
-  if (!node) return tl::unexpected(node.error());
+  if (!node) return std::unexpected(node.error());
   const EtcdQuorum quorum = check_etcd_quorum(context, *node, 2s);
   return ServerStatus{node->cluster,
                       node->self.name,

@@ -13,9 +13,9 @@ namespace {
 Task<Result<bool>> query_through_pooler(net::Loop& loop, net::PgTarget target, BootTime deadline) {
   net::PgConnection connection(loop);
   if (auto open = co_await connection.connect(std::move(target), deadline); !open)
-    co_return tl::unexpected(open.error());
+    co_return std::unexpected(open.error());
   const auto rows = co_await connection.query("SELECT 1 WHERE NOT pg_catalog.pg_is_in_recovery()", {}, deadline);
-  if (!rows) co_return tl::unexpected(rows.error());
+  if (!rows) co_return std::unexpected(rows.error());
   co_return rows->empty();
 }
 
@@ -23,7 +23,7 @@ Task<Result<bool>> query_through_pooler(net::Loop& loop, net::PgTarget target, B
 Outcome<bool> confirm_pooler_removal(const Context& context, const NodeFile& node, const std::string& name) {
   const std::string plan = fmt::format("remove the pooler host {} from {}", name, node.cluster);
   if (!context.progress.dry_run())
-    return context.progress.confirm(fmt::format("This will {}. Continue?", plan)).map([] { return true; });
+    return context.progress.confirm(fmt::format("This will {}. Continue?", plan)).transform([] { return true; });
   context.progress.plan(fmt::format("would {}\n", plan));
   return false;
 }
@@ -42,7 +42,7 @@ std::vector<Server> newest_pooler_hosts(Context& context, const NodeFile& node) 
 Done verify_pooler_host(Context& context, const NodeFile& node, BootTime deadline) {
   if (!pooler_host_listed(context.loop, node).value_or(true)) return removed_from_cluster(node);
   const auto secrets = ensure_secrets(node);
-  if (!secrets) return tl::unexpected(as_failure(secrets.error()));
+  if (!secrets) return std::unexpected(as_failure(secrets.error()));
   net::PgTarget target = superuser_at(node, "127.0.0.1", kPoolerPort);
   target.user = kPoolerUser;
   bool standby = false;
@@ -50,9 +50,9 @@ Done verify_pooler_host(Context& context, const NodeFile& node, BootTime deadlin
     target.password = ensure_secrets(node).value_or(*secrets).pooler;  // the keeper may fetch a rotated one
     const BootTime soon = context.loop.after(5s);
     return net::run_blocking(context.loop, query_through_pooler(context.loop, target, soon), soon + 100ms)
-        .map([&](bool in_recovery) { standby = in_recovery; });
+        .transform([&](bool in_recovery) { standby = in_recovery; });
   });
-  if (!served) return tl::unexpected(served.error());
+  if (!served) return std::unexpected(served.error());
   context.progress.phase(
       fmt::format("a query through this host's pooler reached the {}", standby ? "standby leader" : "primary"));
   return Exit::done;
@@ -65,33 +65,33 @@ Done leave_as_pooler_host(Context& context, const NodeFile& node, const os::Iden
       fmt::format("sudo pgdba node leave {} --cluster {}   (on a data server)", name, node.cluster);
   if (name != node.self.name) return give_up(Exit::refused, "a pooler host cannot remove other hosts", elsewhere);
   const auto listed = pooler_host_listed(context.loop, node);
-  if (!listed) return tl::unexpected(as_failure(listed.error(), elsewhere));
+  if (!listed) return std::unexpected(as_failure(listed.error(), elsewhere));
   const auto confirmed = confirm_pooler_removal(context, node, name);
-  if (!confirmed) return tl::unexpected(confirmed.error());
+  if (!confirmed) return std::unexpected(confirmed.error());
   if (!*confirmed) return Exit::done;
   if (*listed) {
     const auto left = call_keepers(context.loop, node, "/pooler/leave");
-    if (!left) return tl::unexpected(as_failure(left.error(), elsewhere));
+    if (!left) return std::unexpected(as_failure(left.error(), elsewhere));
   }
   auto done = stop_services(node, kAllServices, owner, from_seconds(options.timeout_s));
   if (done) done = remove_everything(node);
-  if (!done) return tl::unexpected(as_failure(done.error(), "sudo pgdba node reset --cluster " + node.cluster));
+  if (!done) return std::unexpected(as_failure(done.error(), "sudo pgdba node reset --cluster " + node.cluster));
   context.progress.phase(fmt::format("{} has left {}", name, node.cluster));
   return Exit::done;
 }
 
 Done remove_pooler_host(Context& context, dcs::Store& store, const NodeFile& node, const std::string& name) {
   const auto confirmed = confirm_pooler_removal(context, node, name);
-  if (!confirmed) return tl::unexpected(confirmed.error());
+  if (!confirmed) return std::unexpected(confirmed.error());
   if (!*confirmed) return Exit::done;
   const auto removed = wait_until(node, context.loop.after(30s), "etcd", [&]() -> Result<void> {
     const BootTime soon = context.loop.after(5s);
     auto list = net::run_blocking(context.loop, read_pooler_hosts(store, node, soon), soon);
-    if (!list) return tl::unexpected(list.error());
+    if (!list) return std::unexpected(list.error());
     std::erase_if(list->hosts, [&](const Server& host) { return host.name == name; });
     return net::run_blocking(context.loop, write_pooler_hosts(store, node, *list, soon), soon);
   });
-  if (!removed) return tl::unexpected(removed.error());
+  if (!removed) return std::unexpected(removed.error());
   context.progress.phase(fmt::format("{} was removed from {}", name, node.cluster));
   context.progress.say(fmt::format(
       "if {0} still exists, it has the password of {1}: sudo pgdba node reset --delete-data --cluster {2}   (on {0})",

@@ -72,11 +72,11 @@ Outcome<void> create_first_member(Context& context, const NodeFile& node, const 
     });
   });
   if (done) done = start_services(node, {"etcd"}, owner);
-  if (!done) return tl::unexpected(as_failure(done.error(), how_to_see_logs(node)));
+  if (!done) return std::unexpected(as_failure(done.error(), how_to_see_logs(node)));
   NodeFile alone = node;
   alone.servers = {node.self};
   auto store = open_store(context.loop, alone);
-  if (!store) return tl::unexpected(as_failure(store.error()));
+  if (!store) return std::unexpected(as_failure(store.error()));
   return wait_until(node, context.loop.after(60s), "the new etcd cluster", [&] {
     const BootTime deadline = context.loop.after(2s);
     return net::run_blocking(context.loop, put_servers(**store, node.cluster, node.servers, deadline), deadline);
@@ -86,20 +86,20 @@ Outcome<void> create_first_member(Context& context, const NodeFile& node, const 
 // The second check, under the lock, detects the same command on another server through that server's keeper.
 Outcome<void> rebuild_exclusively(Context& context, const NodeFile& node, const os::Identity& owner) {
   if (auto done = start_services(node, {"keeper"}, owner); !done)
-    return tl::unexpected(as_failure(done.error(), how_to_see_logs(node)));
+    return std::unexpected(as_failure(done.error(), how_to_see_logs(node)));
   EtcdMembers etcd(context.loop, node);
   auto ready = wait_until(node, context.loop.after(20s), "the keeper of this server", [&] {
     const BootTime deadline = context.loop.after(3s);
     return net::run_blocking(context.loop, etcd.data_state(node.self.address, deadline), deadline)
-        .map([](const wire::JsonValue&) {});
+        .transform([](const wire::JsonValue&) {});
   });
   if (!ready) return ready;
   const auto lock = [&] {
     const os::ActAs act(owner);
     return lock_etcd_rebuild(node, 2s);
   }();
-  if (!lock) return tl::unexpected(as_failure(lock.error(), "sudo pgdba node list --cluster " + node.cluster));
-  if (auto good = check_rebuild(context, node); !good) return tl::unexpected(good.error());
+  if (!lock) return std::unexpected(as_failure(lock.error(), "sudo pgdba node list --cluster " + node.cluster));
+  if (auto good = check_rebuild(context, node); !good) return std::unexpected(good.error());
   return create_first_member(context, node, owner);
 }
 
@@ -123,16 +123,16 @@ Outcome<void> wait_for_members(Context& context, const NodeFile& node, const std
 }  // namespace
 
 Done node_rebuild_etcd(Context& context, const NodeOptions& options) {
-  if (auto root = need_root(); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return std::unexpected(root.error());
   auto node = find_node(options);
-  if (!node) return tl::unexpected(node.error());
+  if (!node) return std::unexpected(node.error());
   if (!node->self.etcd)
     return give_up(Exit::refused, "this server has no etcd member", "the same command on a server that has one");
-  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
-  if (auto good = check_own_address(*node); !good) return tl::unexpected(good.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return std::unexpected(own.error());
+  if (auto good = check_own_address(*node); !good) return std::unexpected(good.error());
   add_servers_known_to_peers(context, *node);
   const auto names = check_rebuild(context, *node);
-  if (!names) return tl::unexpected(names.error());
+  if (!names) return std::unexpected(names.error());
   const std::string plan =
       fmt::format("create a new etcd cluster on {}, keeping the databases and the old etcd data", join(*names, ", "));
   if (context.progress.dry_run()) {
@@ -140,14 +140,14 @@ Done node_rebuild_etcd(Context& context, const NodeOptions& options) {
     return Exit::done;
   }
   if (auto sure = context.progress.confirm(fmt::format("This will {}. Continue?", plan)); !sure)
-    return tl::unexpected(sure.error());
+    return std::unexpected(sure.error());
   const auto owner = prepare_server(context, *node);
-  if (!owner) return tl::unexpected(owner.error());
-  if (auto done = rebuild_exclusively(context, *node, *owner); !done) return tl::unexpected(done.error());
+  if (!owner) return std::unexpected(owner.error());
+  if (auto done = rebuild_exclusively(context, *node, *owner); !done) return std::unexpected(done.error());
   context.progress.phase("the new etcd cluster is reachable");
   const Duration timeout = from_seconds(options.timeout_s);
   if (auto done = wait_for_members(context, *node, *names, context.loop.after(timeout)); !done)
-    return tl::unexpected(done.error());
+    return std::unexpected(done.error());
   auto started = start_and_verify(context, *node, *owner, context.loop.after(timeout));
   if (!started)
     started.error().next = fmt::format(

@@ -68,12 +68,12 @@ Result<void> write_files_of_one(const NodeFile& node, WallTime now) {
   if (auto done = os::write_atomic(recovery_mark(node), "`pgdba node recover` has not finished; run it again.\n");
       !done)
     return done;
-  if (auto moved = move_etcd_data_aside(node, now); !moved) return tl::unexpected(moved.error());
+  if (auto moved = move_etcd_data_aside(node, now); !moved) return std::unexpected(moved.error());
   const std::string config = etcd_text(node, {own_etcd_member(node), false, format_utc(now)});
   if (auto done = os::write_atomic(node.etcd_yaml(), config); !done) return done;
   if (auto done = os::remove_tree(previous_address_file(node)); !done) return done;
   auto secrets = ensure_secrets(node);
-  if (!secrets) return tl::unexpected(secrets.error());
+  if (!secrets) return std::unexpected(secrets.error());
   return write_settings(node, *secrets, false);
 }
 
@@ -104,14 +104,14 @@ Outcome<void> lead_alone(Context& context, const NodeFile& node, BootTime deadli
 }  // namespace
 
 Outcome<std::string> node_recover(Context& context, const NodeOptions& options) {
-  if (auto root = need_root(); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return std::unexpected(root.error());
   auto node = find_node(options);
-  if (!node) return tl::unexpected(node.error());
-  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
+  if (!node) return std::unexpected(node.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return std::unexpected(own.error());
   auto identity = os::choose_identity(node->state());
-  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (!identity) return std::unexpected(as_failure(identity.error()));
   auto gone = check_alone(context, *node);
-  if (!gone) return tl::unexpected(gone.error());
+  if (!gone) return std::unexpected(gone.error());
   if (!node->self.authority)
     context.progress.warn(
         "this server does not have the CA key: no server can join it, and its certificate will not be renewed");
@@ -126,21 +126,21 @@ Outcome<std::string> node_recover(Context& context, const NodeOptions& options) 
     return std::string();
   }
   if (auto sure = context.progress.confirm(fmt::format("{} will {} Continue?", node->cluster, plan)); !sure)
-    return tl::unexpected(sure.error());
+    return std::unexpected(sure.error());
   node->self.etcd = true;
   node->servers = {node->self};
   if (auto done = restart_alone(*node, *identity, context.loop.wall_now()); !done)
-    return tl::unexpected(as_failure(done.error()));
+    return std::unexpected(as_failure(done.error()));
   const os::ActAs act(*identity);
   if (auto leads = lead_alone(context, *node, context.loop.after(from_seconds(options.timeout_s))); !leads)
-    return tl::unexpected(leads.error());
+    return std::unexpected(leads.error());
   if (const std::string note = wire::strict_suspension_note(read_dynamic_config(context, *node).value_or(""));
       !note.empty())
     context.progress.say(note);
-  if (auto done = os::remove_tree(recovery_mark(*node)); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = os::remove_tree(recovery_mark(*node)); !done) return std::unexpected(as_failure(done.error()));
   if (!node->self.authority) return std::string();
   auto line = join_line(context, *node, 2);
-  if (!line) return tl::unexpected(line.error());
+  if (!line) return std::unexpected(line.error());
   context.progress.say("On each of two new servers, within an hour:");
   return line;
 }

@@ -101,9 +101,9 @@ Done separate_server(Context& context, const NodeFile& node, const os::Identity&
     return give_up(Exit::refused, "this server has no data to separate",
                    "sudo pgdba node reset --cluster " + node.cluster);
   const auto install = pg::find_member_install(layout, node.bin_dir);
-  if (!install) return tl::unexpected(as_failure(install.error()));
+  if (!install) return std::unexpected(as_failure(install.error()));
   const pg::Separation separation{layout, *install, "{}", net::RunAs{owner.uid, owner.gid, {}, owner.home}};
-  if (auto good = check_separate(context, node, owner, separation); !good) return tl::unexpected(good.error());
+  if (auto good = check_separate(context, node, owner, separation); !good) return std::unexpected(good.error());
   const std::string plan = fmt::format(
       "permanently separate {} from {}: remove its backup, archive and site settings and its replication slots, "
       "disable its subscriptions, and delete the services, settings and keys of {} from this machine",
@@ -113,7 +113,7 @@ Done separate_server(Context& context, const NodeFile& node, const os::Identity&
     return Exit::done;
   }
   if (auto sure = context.progress.confirm(fmt::format("This will {}. Continue?", plan)); !sure)
-    return tl::unexpected(sure.error());
+    return std::unexpected(sure.error());
   const std::string moved_settings = node.directory() + ".before-" + format_utc(context.loop.wall_now());
   const auto done = restore_directories(node, owner)
                         .and_then([&](bool) { return stop_services(node, kAllServices, owner, timeout); })
@@ -131,13 +131,13 @@ Done separate_server(Context& context, const NodeFile& node, const os::Identity&
 }  // namespace
 
 Done node_reset(Context& context, const NodeOptions& options) {
-  if (auto root = need_root(); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return std::unexpected(root.error());
   const auto node = find_node(options);
-  if (!node) return tl::unexpected(node.error());
+  if (!node) return std::unexpected(node.error());
   const auto owner = os::choose_identity(node->directory());
-  if (!owner) return tl::unexpected(as_failure(owner.error()));
+  if (!owner) return std::unexpected(as_failure(owner.error()));
   if (options.separate) return separate_server(context, *node, *owner, from_seconds(options.timeout_s));
-  if (auto good = check_reset(context, *node, *owner, options.delete_data); !good) return tl::unexpected(good.error());
+  if (auto good = check_reset(context, *node, *owner, options.delete_data); !good) return std::unexpected(good.error());
   const std::string state = os::real_path(node->state());
   const std::string suffix = ".before-" + format_utc(context.loop.wall_now());
   const std::string settings = node->directory() + suffix;
@@ -149,11 +149,11 @@ Done node_reset(Context& context, const NodeOptions& options) {
     return Exit::done;
   }
   if (auto sure = context.progress.confirm(fmt::format("This will {}. Continue?", plan)); !sure)
-    return tl::unexpected(sure.error());
+    return std::unexpected(sure.error());
   auto done = restore_directories(*node, *owner).and_then([&](bool) {
     return stop_services(*node, kAllServices, *owner, from_seconds(options.timeout_s));
   });
-  if (!done) return tl::unexpected(as_failure(done.error(), how_to_see_logs(*node)));
+  if (!done) return std::unexpected(as_failure(done.error(), how_to_see_logs(*node)));
   done = options.delete_data ? delete_state(state) : os::rename_durably(state, state + suffix);
   if (done) done = give_directory(state, 0700, *owner);
   // The settings go last, so that the command can be rerun, and one level down, where they do not count as a cluster.

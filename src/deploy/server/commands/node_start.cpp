@@ -50,7 +50,7 @@ Outcome<void> wait_for_own_etcd(Context& context, NodeFile& node, BootTime deadl
     if (std::exchange(retry, true)) std::this_thread::sleep_for(500ms);  // each attempt opens several TLS connections
     const auto cluster = query_membership(context.loop, node);
     quorum = cluster.has_value();
-    if (!cluster) return tl::unexpected(cluster.error());
+    if (!cluster) return std::unexpected(cluster.error());
     removed = cluster->removed(node.self);
     node.servers = cluster->servers;
     if (removed || !node.self.etcd) return {};
@@ -95,7 +95,7 @@ Outcome<void> wait_for_own_postgres(Context& context, const NodeFile& node, Boot
 
 Outcome<os::Identity> prepare_server(const Context& context, const NodeFile& node) {
   const auto failure = [&](const Error& error) {
-    return tl::unexpected(as_failure(error, fmt::format("sudo ls -la {} {}", node.directory(), node.state())));
+    return std::unexpected(as_failure(error, fmt::format("sudo ls -la {} {}", node.directory(), node.state())));
   };
   const auto owner = os::choose_identity(node.directory());
   if (!owner) return failure(owner.error());
@@ -108,35 +108,35 @@ Outcome<os::Identity> prepare_server(const Context& context, const NodeFile& nod
 
 Done start_and_verify(Context& context, NodeFile node, const os::Identity& owner, BootTime deadline) {
   if (auto done = start_services(node, kAllServices, owner); !done)
-    return tl::unexpected(as_failure(done.error(), how_to_see_logs(node)));
+    return std::unexpected(as_failure(done.error(), how_to_see_logs(node)));
   // A startup script may run before the network is configured.
   const Wait network(std::min(deadline, context.loop.after(10s)), 250ms);
   while (!check_own_address(node) && !network.expired()) network.sleep();
-  if (auto own = refuse_copy(context.loop, node); !own) return tl::unexpected(own.error());
-  if (auto good = check_own_address(node); !good) return tl::unexpected(good.error());
+  if (auto own = refuse_copy(context.loop, node); !own) return std::unexpected(own.error());
+  if (auto good = check_own_address(node); !good) return std::unexpected(good.error());
   return verify_services(context, std::move(node), owner, deadline);
 }
 
 Done verify_services(Context& context, NodeFile node, const os::Identity& owner, BootTime deadline) {
   const os::ActAs act(owner);
   if (node.self.role == Role::pooler) return verify_pooler_host(context, node, deadline);
-  if (auto ready = wait_for_own_etcd(context, node, deadline); !ready) return tl::unexpected(ready.error());
+  if (auto ready = wait_for_own_etcd(context, node, deadline); !ready) return std::unexpected(ready.error());
   if (node.self.etcd) context.progress.phase("the etcd member of this server is healthy");
   if (!node.self.has_data()) return Exit::done;
-  if (auto ready = wait_for_own_postgres(context, node, deadline); !ready) return tl::unexpected(ready.error());
+  if (auto ready = wait_for_own_postgres(context, node, deadline); !ready) return std::unexpected(ready.error());
   context.progress.phase("PostgreSQL is running on this server");
   const auto served = wait_write(context, node, deadline, "a write through this server's pooler was acknowledged");
-  if (!served) return tl::unexpected(served.error());
+  if (!served) return std::unexpected(served.error());
   return Exit::done;
 }
 
 Done node_start(Context& context, const NodeOptions& options) {
-  if (auto root = need_root(); !root) return tl::unexpected(root.error());
+  if (auto root = need_root(); !root) return std::unexpected(root.error());
   const auto node = find_node(options);
-  if (!node) return tl::unexpected(node.error());
-  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
+  if (!node) return std::unexpected(node.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return std::unexpected(own.error());
   const auto owner = prepare_server(context, *node);
-  if (!owner) return tl::unexpected(owner.error());
+  if (!owner) return std::unexpected(owner.error());
   return start_and_verify(context, *node, *owner, context.loop.after(from_seconds(options.timeout_s)));
 }
 

@@ -16,7 +16,7 @@ Result<void> update_etcd_config(const NodeFile& node, const EtcdStart& start, co
   const std::string generated = etcd_text(node, start);
   if (!os::exists(node.etcd_yaml())) return os::write_atomic(node.etcd_yaml(), generated);
   const auto current = os::read_file(node.etcd_yaml());
-  if (!current) return tl::unexpected(current.error());
+  if (!current) return std::unexpected(current.error());
   const auto name_of = [](const std::string& line) { return line.substr(0, line.find(':')); };
   std::vector<std::string> lines = split(trim(*current), '\n');
   for (const std::string& line : split(generated, '\n')) {
@@ -79,7 +79,7 @@ Result<std::string> move_etcd_data_aside(const NodeFile& node, WallTime now) {
   if (!std::filesystem::is_symlink(directory, error) && os::rename_durably(directory, directory + suffix))
     return directory + suffix;
   if (!os::exists(member)) return std::string();
-  return os::rename_durably(member, member + suffix).map([&] { return member + suffix; });
+  return os::rename_durably(member, member + suffix).transform([&] { return member + suffix; });
 }
 
 Result<os::FileLock> lock_etcd_rebuild(const NodeFile& node, Duration timeout) {

@@ -61,11 +61,11 @@ EtcdMembers::EtcdMembers(net::Loop& loop, const NodeFile& node, const Server& en
 Task<Result<std::string>> EtcdMembers::post(std::vector<std::string> origins, std::string target, std::string body,
                                             BootTime deadline) {
   auto tls = net::TlsContext::client(tls_);
-  if (!tls) co_return tl::unexpected(tls.error());
+  if (!tls) co_return std::unexpected(tls.error());
   Error last{Errc::unavailable, "no etcd member is known"};
   for (const std::string& origin : origins) {
     auto url = net::parse_url(origin + target);
-    if (!url) co_return tl::unexpected(url.error());
+    if (!url) co_return std::unexpected(url.error());
     const BootTime until = std::min(deadline, loop_.after(5s));
     net::HttpConnection connection(loop_, *url, *tls);
     const BootTime connect_until = origins.size() == 1 ? until : std::min(until, loop_.after(1s));
@@ -90,12 +90,12 @@ Task<Result<std::string>> EtcdMembers::post(std::vector<std::string> origins, st
     last = {Errc::unavailable,
             fmt::format("{} returned an error: {}", origin, said ? said->text("error", answer->body) : answer->body)};
   }
-  co_return tl::unexpected(std::move(last));
+  co_return std::unexpected(std::move(last));
 }
 
 Task<Result<std::vector<EtcdMember>>> EtcdMembers::list(BootTime deadline) {
   auto answer = co_await post(urls_, "/v3/cluster/member/list", "{}", deadline);
-  if (!answer) co_return tl::unexpected(answer.error());
+  if (!answer) co_return std::unexpected(answer.error());
   co_return wire::etcd::parse_members(*answer);
 }
 
@@ -104,14 +104,14 @@ Task<Result<std::vector<EtcdMember>>> EtcdMembers::add_learner(std::string peer_
   body.set("peerURLs", urls.add(std::move(peer_url))).set("isLearner", true);
   auto answer =
       co_await post(urls_, "/v3/cluster/member/add", wire::format_json_value(body, JsonStyle::compact), deadline);
-  if (!answer) co_return tl::unexpected(answer.error());
+  if (!answer) co_return std::unexpected(answer.error());
   co_return wire::etcd::parse_members(*answer);
 }
 
 // etcd checks only the log position, so it would promote a learner that has just failed and could lose its quorum.
 Task<Result<void>> EtcdMembers::promote(uint64_t id, BootTime deadline) {
   const auto members = co_await list(deadline);
-  if (!members) co_return tl::unexpected(members.error());
+  if (!members) co_return std::unexpected(members.error());
   const auto learner = std::ranges::find(*members, id, &EtcdMember::id);
   if (learner == members->end() || learner->peer_urls.empty())
     co_return fail(Errc::unavailable, "the learner is no longer an etcd member");
@@ -125,27 +125,27 @@ Task<Result<void>> EtcdMembers::promote(uint64_t id, BootTime deadline) {
                                                   learner->name.empty() ? url : learner->name, cluster_));
   }
   auto answer = co_await post(urls_, "/v3/cluster/member/promote", name_member(id), deadline);
-  if (!answer) co_return tl::unexpected(answer.error());
+  if (!answer) co_return std::unexpected(answer.error());
   co_return Result<void>{};
 }
 
 Task<Result<void>> EtcdMembers::remove(uint64_t id, BootTime deadline) {
   auto answer = co_await post(urls_, "/v3/cluster/member/remove", name_member(id), deadline);
-  if (!answer) co_return tl::unexpected(answer.error());
+  if (!answer) co_return std::unexpected(answer.error());
   co_return Result<void>{};
 }
 
 Task<Result<void>> EtcdMembers::update(uint64_t id, std::string peer_url, BootTime deadline) {
   const std::string body = fmt::format(R"({{"ID":"{}","peerURLs":["{}"]}})", id, peer_url);
   auto answer = co_await post(urls_, "/v3/cluster/member/update", body, deadline);
-  if (!answer) co_return tl::unexpected(answer.error());
+  if (!answer) co_return std::unexpected(answer.error());
   co_return Result<void>{};
 }
 
 Task<Result<void>> EtcdMembers::transfer_leadership(uint64_t id, BootTime deadline) {
   const std::string body = fmt::format(R"({{"targetID":"{}"}})", id);
   const auto answer = co_await post(urls_, "/v3/maintenance/transfer-leadership", body, deadline);
-  co_return answer.map([](const std::string&) {});
+  co_return answer.transform([](const std::string&) {});
 }
 
 Task<Result<std::vector<Server>>> EtcdMembers::servers(BootTime deadline) {
@@ -170,10 +170,10 @@ Task<Result<wire::JsonValue>> EtcdMembers::log_summary(std::string address, uint
 
 Task<Result<uint64_t>> EtcdMembers::commit_index(BootTime deadline) {
   const auto quorum_read = co_await servers(deadline);
-  if (!quorum_read) co_return tl::unexpected(quorum_read.error());
+  if (!quorum_read) co_return std::unexpected(quorum_read.error());
   const auto answer = co_await post(urls_, wire::etcd::kStatusPath, "{}", deadline);
   const auto status = answer.and_then(wire::parse_json_value);
-  if (!status) co_return tl::unexpected(status.error());
+  if (!status) co_return std::unexpected(status.error());
   const auto index = parse_int(status->text("raftIndex"));
   if (!index) co_return fail(Errc::unavailable, "etcd did not report its commit index");
   co_return static_cast<uint64_t>(*index);

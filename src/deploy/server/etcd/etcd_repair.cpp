@@ -25,7 +25,7 @@ Result<net::ProcessSpec> prepare_etcd_trial(const NodeFile& node, const std::str
   const auto space = std::filesystem::space(node.in_state("etcd"), error);
   if (!error && space.available < kEtcdMinFreeBytes) return fail(Errc::unavailable, "its disk is almost full");
   const auto current = os::read_file(node.etcd_yaml());
-  if (!current) return tl::unexpected(current.error());
+  if (!current) return std::unexpected(current.error());
   std::vector<std::string> lines = split(*current, '\n');
   std::erase_if(lines,
                 [](const std::string& line) { return line.starts_with("data-dir:") || line.starts_with("wal-dir:"); });
@@ -37,7 +37,7 @@ Result<net::ProcessSpec> prepare_etcd_trial(const NodeFile& node, const std::str
   return os::remove_tree(directory)
       .and_then([&] { return os::make_private_folder(directory); })
       .and_then([&] { return os::write_atomic(directory + "/etcd.yml", join(lines, "\n")); })
-      .map([&] { return spec; });
+      .transform([&] { return spec; });
 }
 
 // Starts etcd on an empty directory. With bootstrap disabled, it exits when it finds no peer, and by then it has read
@@ -45,9 +45,9 @@ Result<net::ProcessSpec> prepare_etcd_trial(const NodeFile& node, const std::str
 Task<Result<void>> run_etcd_trial(net::Loop& loop, const NodeFile& node) {
   const std::string directory = node.in_state("work/etcd-trial");
   auto spec = prepare_etcd_trial(node, directory);
-  if (!spec) co_return tl::unexpected(spec.error());
+  if (!spec) co_return std::unexpected(spec.error());
   const auto result = co_await net::run_process(loop, std::move(*spec), loop.after(20s));
-  if (!result) co_return tl::unexpected(result.error());
+  if (!result) co_return std::unexpected(result.error());
   if (result->output.find("cannot fetch cluster info from peer urls") == std::string::npos)
     co_return fail(Errc::unavailable, "it also fails with an empty data directory");
   co_return os::remove_tree(directory);
@@ -62,11 +62,11 @@ void kill_etcd(const NodeFile& node) {
 Task<Result<bool>> promote_if_needed(net::Loop& loop, const NodeFile& node) {
   EtcdMembers etcd(loop, node);
   const auto members = co_await etcd.list(loop.after(6s));
-  if (!members) co_return tl::unexpected(members.error());
+  if (!members) co_return std::unexpected(members.error());
   const EtcdStep next = next_step(*members, etcd_peer_url(node.self));
   if (next.kind != EtcdStep::Kind::promote_me) co_return true;
   const auto done = co_await etcd.promote(next.member, loop.after(6s));
-  if (!done) co_return tl::unexpected(done.error());
+  if (!done) co_return std::unexpected(done.error());
   log::info("keeper", "the etcd member was promoted to a voting member");
   co_return true;
 }
@@ -76,7 +76,7 @@ Task<Result<bool>> promote_if_needed(net::Loop& loop, const NodeFile& node) {
 // Existing data is blamed only if the service keeps failing between two successful trial starts.
 Task<Result<bool>> EtcdRepair::data_is_unusable(const NodeFile& node) {
   const auto restarts = service_restarts(node, "etcd");
-  if (!restarts) co_return tl::unexpected(restarts.error());
+  if (!restarts) co_return std::unexpected(restarts.error());
   const int64_t baseline = std::min(evidence_.restarts.value_or(*restarts), *restarts);
   evidence_.restarts = baseline;
   const bool has_wal = has_etcd_wal(node);
@@ -86,7 +86,7 @@ Task<Result<bool>> EtcdRepair::data_is_unusable(const NodeFile& node) {
   const auto trial = co_await run_etcd_trial(loop_, node);
   evidence_.restarts = service_restarts(node, "etcd").value_or(*restarts);
   evidence_.successful_trials = trial ? evidence_.successful_trials + 1 : 0;
-  if (!trial) co_return tl::unexpected(trial.error());
+  if (!trial) co_return std::unexpected(trial.error());
   co_return evidence_.successful_trials >= (has_wal ? 2 : 1);
 }
 
@@ -125,7 +125,7 @@ Task<Result<void>> EtcdRepair::remove_member(const NodeFile& node, const Members
   }
   kill_etcd(node);
   const auto kept = move_etcd_data_aside(node, loop_.wall_now());
-  if (!kept) co_return tl::unexpected(kept.error());
+  if (!kept) co_return std::unexpected(kept.error());
   kill_etcd(node);  // it may have restarted on the old files
   log::warning("keeper", "replacing the etcd member, which has no usable data old_data={}", log::quoted(*kept));
   joining_ = true;
@@ -142,7 +142,7 @@ Task<Result<void>> EtcdRepair::add_member(const NodeFile& node, const Membership
   if (next.kind == EtcdStep::Kind::promote_other) co_return co_await etcd.promote(next.member, loop_.after(6s));
   Result<std::vector<EtcdMember>> members = cluster.members;
   if (next.kind == EtcdStep::Kind::add_me) members = co_await etcd.add_learner(url, loop_.after(6s));
-  if (!members) co_return tl::unexpected(members.error());
+  if (!members) co_return std::unexpected(members.error());
   const EtcdStart start{initial_cluster(*members, node), true};
   co_return write_etcd_bootstrap(node, start);
 }
@@ -150,7 +150,7 @@ Task<Result<void>> EtcdRepair::add_member(const NodeFile& node, const Membership
 Task<Result<bool>> EtcdRepair::step(const NodeFile& node) {
   joining_ = joining_ && !has_etcd_wal(node);
   if (auto done = joining_ ? Result<void>() : disable_etcd_bootstrap(node); !done)
-    co_return tl::unexpected(done.error());
+    co_return std::unexpected(done.error());
   if (membership_changing(node) || etcd_rebuild_running(node)) co_return true;
   if (const auto address = check_own_address(node); !address)
     co_return fail(Errc::unavailable, address.error().text + ": " + address.error().next);
@@ -174,7 +174,7 @@ Task<Result<bool>> EtcdRepair::step(const NodeFile& node) {
     if (cluster || alone) co_return true;
     co_await restart_if_diverged(node, diverged);
     co_await loop_.sleep_for(4s);  // etcd may be overloaded, and every query costs it a TLS handshake
-    co_return tl::unexpected(cluster.error());
+    co_return std::unexpected(cluster.error());
   }
   const EtcdMember* member = cluster->member_of(node.self);
   if (member != nullptr && !member->name.empty()) joining_ = false;  // it has started
@@ -187,7 +187,7 @@ Task<Result<bool>> EtcdRepair::step(const NodeFile& node) {
     if (!replace || !*replace) co_return replace;
     done = co_await remove_member(node, *cluster);
   }
-  if (!done) co_return tl::unexpected(done.error());
+  if (!done) co_return std::unexpected(done.error());
   co_return false;
 }
 

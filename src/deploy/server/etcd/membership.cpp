@@ -15,10 +15,10 @@ namespace {
 Task<Result<Membership>> membership_from(net::Loop& loop, const NodeFile& node, const Server& source) {
   EtcdMembers etcd(loop, node, source);
   auto servers = co_await etcd.servers(loop.after(2s));
-  if (!servers) co_return tl::unexpected(servers.error());
+  if (!servers) co_return std::unexpected(servers.error());
   if (servers->empty()) co_return fail(Errc::unavailable, "etcd has no server list");
   auto members = co_await etcd.list(loop.after(2s));
-  if (!members) co_return tl::unexpected(members.error());
+  if (!members) co_return std::unexpected(members.error());
   Membership out{source, std::move(*servers), std::move(*members)};
   co_return out;
 }
@@ -57,10 +57,10 @@ Result<void> exclude_removed_member(const NodeFile& node) {
   if (!node.self.has_data()) return {};
   const std::string tags(kRemovedMemberTags);
   const auto text = os::read_file(node.yaml());
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   if (text->ends_with(tags)) return {};
   const auto secrets = ensure_secrets(node);
-  if (!secrets) return tl::unexpected(secrets.error());
+  if (!secrets) return std::unexpected(secrets.error());
   if (auto done = os::write_atomic(node.yaml(), agent_text(node, *secrets, false) + tags); !done) return done;
   if (const auto agent = find_service_process(node, "agent")) os::send_signal(*agent, SIGHUP);
   log::warning("keeper", "this server was removed from the cluster: sudo pgdba node reset --cluster {}", node.cluster);

@@ -41,7 +41,7 @@ Task<Result<void>> connect_to_catalog(net::PgConnection& db, const NodeFile& nod
 
 Task<Result<void>> add_collations(net::PgConnection& db, const char* sql, BootTime deadline, std::set<Collation>& out) {
   const auto rows = co_await db.query(sql, {}, deadline);
-  if (!rows) co_return tl::unexpected(rows.error());
+  if (!rows) co_return std::unexpected(rows.error());
   for (size_t row = 0; row < rows->size(); ++row) {
     const bool icu = rows->boolean(row, "icu").value_or(false);
     const std::string locale(rows->text(row, "locale").value_or(""));
@@ -60,7 +60,7 @@ Task<Result<void>> scan_databases(net::Loop& loop, const NodeFile& node, BootTim
   done = co_await add_collations(db, defaults, deadline, out.collations);
   if (!done) co_return done;
   const auto names = co_await db.query("select datname from pg_database where datname <> 'template0'", {}, deadline);
-  if (!names) co_return tl::unexpected(names.error());
+  if (!names) co_return std::unexpected(names.error());
   for (size_t row = 0; row < names->size(); ++row) {
     if (loop.now() >= deadline)
       co_return fail(Errc::timeout, fmt::format("timed out after {} of {} databases", row, names->size()));
@@ -90,7 +90,7 @@ Result<std::string> run_icu_probe(const std::string& bin_dir, const std::vector<
                                   const std::string& directory) {
   const std::string data = directory + "/data", script = directory + "/script", output = directory + "/versions";
   if (auto done = os::write_atomic(script, icu_version_script(locales, output), 0600, false); !done)
-    return tl::unexpected(done.error());
+    return std::unexpected(done.error());
   auto ran = run_for_output({bin_dir + "/initdb", "--no-sync", "--no-locale", "--encoding=UTF8", data}, 60s);
   if (!ran) return ran;
   ran = run_for_output(
@@ -127,7 +127,7 @@ Result<std::vector<std::string>> icu_versions(const std::string& bin_dir, const 
   if (::mkdtemp(directory.data()) == nullptr) return os::fail_errno(Errc::denied, "could not create " + directory);
   const auto output = run_icu_probe(bin_dir, locales, directory);
   (void)os::remove_tree(directory);
-  if (!output) return tl::unexpected(output.error());
+  if (!output) return std::unexpected(output.error());
   std::vector<std::string> versions = split(*output, '\n');
   versions.resize(locales.size());
   return versions;

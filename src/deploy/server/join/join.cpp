@@ -31,11 +31,11 @@ bool role_needs(Role role, const NamedSecret& secret) {
 Task<Result<net::Response>> exchange(net::Loop& loop, std::string address, net::TlsClientOptions tls,
                                      net::Request request, BootTime deadline) {
   auto context = net::TlsContext::client(tls);
-  if (!context) co_return tl::unexpected(context.error());
+  if (!context) co_return std::unexpected(context.error());
   auto url = net::parse_url(https(address, kJoinPort));
-  if (!url) co_return tl::unexpected(url.error());
+  if (!url) co_return std::unexpected(url.error());
   net::HttpConnection connection(loop, *url, *context);
-  if (auto open = co_await connection.connect(deadline); !open) co_return tl::unexpected(open.error());
+  if (auto open = co_await connection.connect(deadline); !open) co_return std::unexpected(open.error());
   co_return co_await connection.request(std::move(request), deadline);
 }
 
@@ -48,7 +48,7 @@ net::Request post(const char* target, const JoinRequest& request) {
   return out;
 }
 
-tl::unexpected<Error> refusal(const std::string& address, const net::Response& answer) {
+std::unexpected<Error> refusal(const std::string& address, const net::Response& answer) {
   auto said = wire::parse_json_value(answer.body);
   return fail(Errc::denied, fmt::format("{} rejected the request: {}", address,
                                         said ? said->text("error", answer.body) : answer.body));
@@ -58,7 +58,7 @@ tl::unexpected<Error> refusal(const std::string& address, const net::Response& a
 
 Result<Requirements> parse_requirements(std::string_view text) {
   const auto value = wire::parse_json_value(text);
-  if (!value) return tl::unexpected(value.error());
+  if (!value) return std::unexpected(value.error());
   Requirements out{split(value->text("addresses"), ' '), value->text("etcd_version"), {}, {}};
   out.settings = (*value)["settings"];
   out.computed = (*value)["computed"];
@@ -86,7 +86,7 @@ std::string format_request(const JoinRequest& request) {
 
 Result<JoinRequest> parse_request(std::string_view text) {
   auto value = wire::parse_json_value(text);
-  if (!value) return tl::unexpected(value.error());
+  if (!value) return std::unexpected(value.error());
   const std::string locales = value->text("locales");
   const auto role = parse_role(value->text("role", "data"));
   if (!role) return fail(Errc::invalid, "unknown role");
@@ -128,7 +128,7 @@ std::string format_admission(const Admission& admission) {
 
 Result<Admission> parse_admission(std::string_view text) {
   auto value = wire::parse_json_value(text);
-  if (!value) return tl::unexpected(value.error());
+  if (!value) return std::unexpected(value.error());
   Admission out;
   out.self = server_of((*value)["self"]);
   out.servers = servers_of((*value)["servers"]);
@@ -183,7 +183,7 @@ Task<Result<std::string>> fetch_authority(net::Loop& loop, Token token, BootTime
   request.target = "/authority";
   auto answer = co_await exchange(loop, token.address, std::move(tls), std::move(request), deadline);
   if (!answer)
-    co_return tl::unexpected(
+    co_return std::unexpected(
         std::move(answer.error()).context(fmt::format("could not reach the join service at {}", token.address)));
   auto found = net::fingerprint(answer->body);
   if (!found || *found != token.fingerprint)
@@ -198,7 +198,7 @@ Task<Result<Admission>> ask_to_join(net::Loop& loop, Token token, std::string ca
   net::TlsClientOptions tls;
   tls.ca_file = std::move(ca_file);
   auto answer = co_await exchange(loop, token.address, std::move(tls), post("/join", request), deadline);
-  if (!answer) co_return tl::unexpected(answer.error());
+  if (!answer) co_return std::unexpected(answer.error());
   if (answer->status == 200) co_return parse_admission(answer->body);
   co_return refusal(token.address, *answer);
 }
@@ -208,7 +208,7 @@ Task<Result<Requirements>> fetch_requirements(net::Loop& loop, Token token, std:
   net::TlsClientOptions tls;
   tls.ca_file = std::move(ca_file);
   auto answer = co_await exchange(loop, token.address, std::move(tls), post("/requirements", request), deadline);
-  if (!answer) co_return tl::unexpected(answer.error());
+  if (!answer) co_return std::unexpected(answer.error());
   if (answer->status == 200) co_return parse_requirements(answer->body);
   co_return refusal(token.address, *answer);
 }
@@ -218,7 +218,7 @@ Task<Result<JsonValue>> post_to_keeper(net::Loop& loop, std::string address, std
   net::TlsClientOptions tls;
   tls.ca_file = std::move(ca_file);
   auto answer = co_await exchange(loop, address, std::move(tls), post(path, request), loop.after(3s));
-  if (!answer) co_return tl::unexpected(std::move(answer.error()).context(address));
+  if (!answer) co_return std::unexpected(std::move(answer.error()).context(address));
   if (answer->status != 200) co_return refusal(address, *answer);
   co_return wire::parse_json_value(answer->body);
 }
@@ -231,10 +231,10 @@ Task<Result<std::string>> ask_to_renew(net::Loop& loop, NodeFile node, std::stri
   tls.key_file = node.key();
   const JoinRequest request{Secret(), node.self.name, node.self.address, std::move(public_key), node.pg_major};
   auto answer = co_await exchange(loop, address, std::move(tls), post("/renew", request), deadline);
-  if (!answer) co_return tl::unexpected(std::move(answer.error()).context(address));
+  if (!answer) co_return std::unexpected(std::move(answer.error()).context(address));
   if (answer->status != 200) co_return refusal(address, *answer);
   auto said = wire::parse_json_value(answer->body);
-  if (!said) co_return tl::unexpected(said.error());
+  if (!said) co_return std::unexpected(said.error());
   co_return said->text("certificate");
 }
 

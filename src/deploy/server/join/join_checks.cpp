@@ -73,7 +73,7 @@ Result<std::vector<std::string>> collation_mismatches(const NodeFile& node, cons
   }
   if (icu_locales.empty()) return out;
   const auto versions = icu_versions(node.bin_dir, icu_locales, user);
-  if (!versions) return tl::unexpected(versions.error());
+  if (!versions) return std::unexpected(versions.error());
   auto own = versions->begin();
   for (const Collation& collation : used) {
     if (!collation.icu) continue;
@@ -105,7 +105,7 @@ Outcome<void> compare_collations(const Progress& progress, const NodeFile& node,
 
 }  // namespace
 
-tl::unexpected<Failure> refuse_unchecked(const std::string& what, std::string next) {
+std::unexpected<Failure> refuse_unchecked(const std::string& what, std::string next) {
   return give_up(Exit::refused, fmt::format("could not check {}. Nothing was changed", what), std::move(next));
 }
 

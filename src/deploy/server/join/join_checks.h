@@ -7,7 +7,7 @@
 namespace pgdba::deploy {
 
 // A check that could not run has not passed.
-tl::unexpected<Failure> refuse_unchecked(const std::string& what, std::string next);
+std::unexpected<Failure> refuse_unchecked(const std::string& what, std::string next);
 
 // Data files are not portable: the order of some indexes depends on whether `char` is signed. Empty `required`:
 // unknown.

@@ -26,7 +26,7 @@ Task<Result<std::string>> etcd_cluster_version(net::Loop& loop, const NodeFile& 
   options.cert_file = node.certificate();
   options.key_file = node.key();
   const auto tls = net::TlsContext::client(options);
-  if (!tls) co_return tl::unexpected(tls.error());
+  if (!tls) co_return std::unexpected(tls.error());
   for (const std::string& origin : node.etcd_urls()) {
     const auto url = net::parse_url(origin);
     if (!url) continue;
@@ -73,7 +73,7 @@ Task<Result<void>> add_settings(net::Loop& loop, const NodeFile& node, Requireme
   client::Rest rest(loop, cluster.credentials, cluster.tls);
   const client::Call call{.url = https(node.self.address, kRestPort) + "/config", .login = true};
   const auto response = co_await rest.send(call, deadline);
-  if (!response) co_return tl::unexpected(response.error());
+  if (!response) co_return std::unexpected(response.error());
   if (response->status != 200) co_return fail(Errc::unavailable, client::message_of(*response));
   const wire::JsonValue config = wire::parse_json_value(response->body).value_or(wire::JsonValue());
   if (const auto* recorded = config[wire::kTuningKey].as_object()) {
@@ -87,7 +87,7 @@ Task<Result<void>> add_settings(net::Loop& loop, const NodeFile& node, Requireme
   target.settings.emplace_back("search_path", "pg_catalog");
   if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return open;
   const auto rows = co_await db.query(kStartupSettings, {}, deadline);
-  if (!rows) co_return tl::unexpected(rows.error());
+  if (!rows) co_return std::unexpected(rows.error());
   out.settings = wire::parse_json_value(rows->text(0, "settings").value_or("")).value_or(out.settings);
   co_return Result<void>();
 }
@@ -107,7 +107,7 @@ Task<Result<void>> check_etcd_members_respond(net::Loop& loop, const NodeFile& n
 }  // namespace
 
 Task<Result<Requirements>> requirements_for(net::Loop& loop, const NodeFile& node, const JoinRequest& request) {
-  if (auto same = check_major_version(node, request); !same) co_return tl::unexpected(same.error());
+  if (auto same = check_major_version(node, request); !same) co_return std::unexpected(same.error());
   Requirements out;
   size_t etcd_members = 0;
   for (const Server& server : node.servers) {
@@ -118,14 +118,14 @@ Task<Result<Requirements>> requirements_for(net::Loop& loop, const NodeFile& nod
   if (request.role == Role::data) {
     out.architecture = machine_architecture();
     const auto compatible = co_await add_collations(loop, node, request, out);
-    if (!compatible) co_return tl::unexpected(compatible.error());
+    if (!compatible) co_return std::unexpected(compatible.error());
     const auto added = co_await add_settings(loop, node, out);
     if (!added) out.unchecked.push_back("memory settings and preloaded libraries: " + added.error().text);
   }
   if (etcd_members < kMostEtcd && request.role != Role::pooler) {
     if (request.role == Role::witness) {
       const auto complete = co_await check_etcd_members_respond(loop, node, request.name);
-      if (!complete) co_return tl::unexpected(complete.error());
+      if (!complete) co_return std::unexpected(complete.error());
     }
     const auto version = co_await etcd_cluster_version(loop, node);
     if (!version) out.unchecked.push_back("the etcd version: " + version.error().text);
@@ -139,7 +139,7 @@ Result<void> consume_token(const NodeFile& node, const JoinRequest& request, Wal
   if (!lock) return fail(Errc::unavailable, "another command is creating a token; try again");
   auto text = os::read_file(node.tokens());
   auto tokens = text ? parse_issued(*text) : Result<std::vector<IssuedToken>>{};
-  if (!tokens) return tl::unexpected(tokens.error());
+  if (!tokens) return std::unexpected(tokens.error());
   if (auto good = use_token(*tokens, request.secret, request.name, request.address, now, request.role); !good)
     return good;
   return os::write_atomic(node.tokens(), format_issued(*tokens));
@@ -147,13 +147,13 @@ Result<void> consume_token(const NodeFile& node, const JoinRequest& request, Wal
 
 Result<void> validate_token(const NodeFile& node, const JoinRequest& request, WallTime now) {
   auto unsaved = parse_issued(os::read_file(node.tokens()).value_or("[]"));
-  if (!unsaved) return tl::unexpected(unsaved.error());
+  if (!unsaved) return std::unexpected(unsaved.error());
   return use_token(*unsaved, request.secret, request.name, request.address, now, request.role);
 }
 
 Task<net::Response> answer_requirements(net::Loop& loop, NodeFile node, std::string body, std::string peer_address) {
   const JoinRequest request = parse_request(body).value_or(JoinRequest());
-  auto requirements = validate_token(node, request, loop.wall_now()).map([] { return Requirements(); });
+  auto requirements = validate_token(node, request, loop.wall_now()).transform([] { return Requirements(); });
   if (requirements) requirements = co_await requirements_for(loop, node, request);
   net::Response out;
   out.headers = {{"Content-Type", "application/json"}};

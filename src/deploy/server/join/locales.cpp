@@ -33,9 +33,9 @@ std::vector<std::string> installed_locales() {
 Task<Result<std::vector<std::string>>> locales_in_use(net::Loop& loop, NodeFile node, BootTime deadline) {
   net::PgConnection db(loop);
   net::PgTarget target = superuser_at(node, "127.0.0.1", kPostgresPort);
-  if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return tl::unexpected(open.error());
+  if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return std::unexpected(open.error());
   auto rows = co_await db.query(kLocalesInUse, {}, deadline);
-  if (!rows) co_return tl::unexpected(rows.error());
+  if (!rows) co_return std::unexpected(rows.error());
   std::vector<std::string> out;
   for (size_t row = 0; row < rows->size(); ++row) out.emplace_back(rows->text(row, 0).value_or("C"));
   co_return out;

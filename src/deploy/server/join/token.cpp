@@ -71,7 +71,7 @@ std::string format_issued(const std::vector<IssuedToken>& tokens) {
 
 Result<std::vector<IssuedToken>> parse_issued(std::string_view text) {
   auto value = wire::parse_json_value(text);
-  if (!value) return tl::unexpected(value.error());
+  if (!value) return std::unexpected(value.error());
   std::vector<IssuedToken> out;
   if (const auto* list = value->as_list()) {
     for (const wire::JsonValue& one : *list) {

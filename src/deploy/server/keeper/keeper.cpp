@@ -76,9 +76,9 @@ class Keeper {
 // Decides what the server gets beside PostgreSQL, and puts it among the others.
 Task<Result<std::vector<Server>>> Keeper::enlist(Server& server, const JoinRequest& request) {
   auto servers = co_await read_servers(store_, node_.cluster, loop_.after(5s));
-  if (!servers) co_return tl::unexpected(std::move(servers.error()).context("etcd"));
+  if (!servers) co_return std::unexpected(std::move(servers.error()).context("etcd"));
   auto poolers = co_await read_pooler_hosts(store_, node_, loop_.after(5s));
-  if (!poolers) co_return tl::unexpected(std::move(poolers.error()).context("etcd"));
+  if (!poolers) co_return std::unexpected(std::move(poolers.error()).context("etcd"));
   std::vector<Server> hosts = *servers;
   hosts.insert(hosts.end(), poolers->hosts.begin(), poolers->hosts.end());
   for (const Server& other : hosts) {
@@ -97,12 +97,12 @@ Task<Result<std::vector<Server>>> Keeper::enlist(Server& server, const JoinReque
               "{} is the address of {}: if that server no longer exists, run pgdba node leave {} on another server",
               other.address, other.name, other.name));
   }
-  if (auto used = consume_token(node_, request, loop_.wall_now()); !used) co_return tl::unexpected(used.error());
+  if (auto used = consume_token(node_, request, loop_.wall_now()); !used) co_return std::unexpected(used.error());
   if (server.role == Role::pooler) {
     std::erase_if(poolers->hosts, [&](const Server& other) { return other.name == server.name; });
     poolers->hosts.push_back(server);
     const auto written = co_await write_pooler_hosts(store_, node_, *poolers, loop_.after(5s));
-    if (!written) co_return tl::unexpected(written.error());
+    if (!written) co_return std::unexpected(written.error());
     note_servers(*servers, poolers->hosts);
     co_return std::move(*servers);
   }
@@ -113,7 +113,7 @@ Task<Result<std::vector<Server>>> Keeper::enlist(Server& server, const JoinReque
   server.authority = server.has_data() && std::ranges::count_if(*servers, &Server::authority) <
                                               static_cast<std::ptrdiff_t>(kMostAuthorities);
   if (auto put = co_await put_server(store_, node_.cluster, server, loop_.after(5s)); !put)
-    co_return tl::unexpected(put.error());
+    co_return std::unexpected(put.error());
   servers->push_back(server);
   std::ranges::sort(*servers, {}, &Server::name);
   note_servers(*servers, poolers->hosts);
@@ -124,25 +124,25 @@ Task<Result<Admission>> Keeper::admit(JoinRequest request) {
   if (auto problem = problem_with_server_name(request.name))
     co_return fail(Errc::invalid, "the server name " + *problem);
   if (auto problem = problem_with_address(request.address)) co_return fail(Errc::invalid, "the address " + *problem);
-  if (auto good = validate_token(node_, request, loop_.wall_now()); !good) co_return tl::unexpected(good.error());
-  if (auto same = check_major_version(node_, request); !same) co_return tl::unexpected(same.error());
+  if (auto good = validate_token(node_, request, loop_.wall_now()); !good) co_return std::unexpected(good.error());
+  if (auto same = check_major_version(node_, request); !same) co_return std::unexpected(same.error());
   if (request.role == Role::data) {
     auto locales = co_await locales_in_use(loop_, node_, loop_.after(10s));
     if (!locales) co_return fail(Errc::unavailable, "could not check the locales: " + locales.error().text);
-    if (auto good = check_locales(*locales, request.locales); !good) co_return tl::unexpected(good.error());
+    if (auto good = check_locales(*locales, request.locales); !good) co_return std::unexpected(good.error());
   }
   auto authority = read_authority(node_);
-  if (!authority) co_return tl::unexpected(authority.error());
+  if (!authority) co_return std::unexpected(authority.error());
   auto secrets = ensure_secrets(node_);
-  if (!secrets) co_return tl::unexpected(secrets.error());
+  if (!secrets) co_return std::unexpected(secrets.error());
   auto certificate = sign_for_role(*authority, request);
-  if (!certificate) co_return tl::unexpected(certificate.error());
+  if (!certificate) co_return std::unexpected(certificate.error());
   Admission out;
   out.retry_transactions = node_.retry_transactions;
   const auto ends = net::certificate_ends(*certificate);
   out.self = {request.name, request.address, false, false, ends ? format_utc(*ends) : "", request.role};
   auto servers = co_await enlist(out.self, request);
-  if (!servers) co_return tl::unexpected(servers.error());
+  if (!servers) co_return std::unexpected(servers.error());
   out.servers = std::move(*servers);
   out.certificate = std::move(*certificate);
   if (out.self.authority) out.authority_key = authority->key;
@@ -155,13 +155,13 @@ Result<std::string> Keeper::renew(const net::Request& request, const net::PeerAd
   if (!peer.certificate_verified)
     return fail(Errc::denied, "renewal requires the current certificate of a server in this cluster");
   auto asked = parse_request(request.body);
-  if (!asked) return tl::unexpected(asked.error());
+  if (!asked) return std::unexpected(asked.error());
   const auto known = std::ranges::find(node_.servers, asked->name, &Server::name);
   if (known == node_.servers.end() || known->address != asked->address)
     return fail(Errc::denied,
                 fmt::format("{} at {} does not belong to {}", asked->name, asked->address, node_.cluster));
   auto authority = read_authority(node_);
-  if (!authority) return tl::unexpected(authority.error());
+  if (!authority) return std::unexpected(authority.error());
   return net::sign_server(*authority, asked->public_key, asked->name, asked->address);
 }
 
@@ -237,7 +237,7 @@ void Keeper::note_servers(std::vector<Server> servers, std::vector<Server> poole
       self != changed.servers.end())
     changed.self = *self;
   auto secrets = ensure_secrets(node_);
-  auto written = secrets ? write_settings(changed, *secrets, false) : Result<void>(tl::unexpected(secrets.error()));
+  auto written = secrets ? write_settings(changed, *secrets, false) : Result<void>(std::unexpected(secrets.error()));
   if (written && has_etcd_wal(changed)) written = disable_etcd_bootstrap(changed);
   if (!written) {
     log::error("keeper", "could not update the configuration files after a membership change: {}",
@@ -313,7 +313,7 @@ Task<void> Keeper::keep_list() {
     co_return;
   }
   auto certificate = os::read_file(node_.certificate());
-  const auto ends = certificate ? net::certificate_ends(*certificate) : tl::unexpected(certificate.error());
+  const auto ends = certificate ? net::certificate_ends(*certificate) : std::unexpected(certificate.error());
   if (ends && self->certificate_ends != format_utc(*ends)) {
     self->certificate_ends = format_utc(*ends);
     if (!co_await put_server(store_, node_.cluster, *self, loop_.after(5s))) co_return;

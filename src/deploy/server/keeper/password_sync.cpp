@@ -34,16 +34,16 @@ Task<Result<wire::JsonValue>> PasswordClient::call(std::string address, wire::Js
     net::TlsClientOptions options;
     options.ca_file = node_.authority_certificate();
     const auto tls = net::TlsContext::client(options);
-    if (!tls) co_return tl::unexpected(tls.error());
+    if (!tls) co_return std::unexpected(tls.error());
     http_ = std::make_shared<net::HttpClient>(loop_, *tls);
     authority_ = std::move(authority);
   }
   const std::string text =
       wire::format_json_value(message.set("from", node_.self.name).set("to", address), JsonStyle::compact);
   const auto signature = net::sign_message(Secret(os::read_file(node_.key()).value_or("")), text);
-  if (!signature) co_return tl::unexpected(signature.error());
+  if (!signature) co_return std::unexpected(signature.error());
   auto url = net::parse_url(https(address, kJoinPort) + wire::kRotationPath);
-  if (!url) co_return tl::unexpected(url.error());
+  if (!url) co_return std::unexpected(url.error());
   wire::JsonValue body;
   body.set("message", text).set("signature", *signature);
   net::Request request;
@@ -51,7 +51,7 @@ Task<Result<wire::JsonValue>> PasswordClient::call(std::string address, wire::Js
   request.body = wire::format_json_value(body.set("certificate", os::read_file(node_.certificate()).value_or("")));
   const auto http = http_;
   const auto response = co_await http->request(std::move(*url), std::move(request), loop_.after(timeout));
-  if (!response) co_return tl::unexpected(response.error());
+  if (!response) co_return std::unexpected(response.error());
   wire::JsonValue value = wire::parse_json_value(response->body).value_or(wire::JsonValue());
   if (response->status != 200) co_return fail(Errc::denied, value.text("error", "invalid response"));
   co_return value;
@@ -72,7 +72,7 @@ std::string PasswordSync::loaded_step() const {
 Result<void> PasswordSync::store(const wire::PasswordRotation& rotation, const wire::Passwords& passwords) const {
   auto done = store_rotation(node_.in_directory("secrets"), rotation, passwords, [&]() -> Result<void> {
     const auto current = read_node_file(node_.cluster);  // a command may have changed it
-    if (!current) return tl::unexpected(current.error());
+    if (!current) return std::unexpected(current.error());
     return ensure_secrets(*current).and_then(
         [&](const Secrets& secrets) { return write_settings(*current, secrets, false); });
   });
@@ -88,7 +88,7 @@ Task<void> PasswordSync::fetch(std::string address) {
   const auto done = response.and_then([&](const wire::JsonValue& value) -> Result<void> {
     if (value["rotation"].is_null()) return {};
     const auto rotation = wire::rotation_from_json(value["rotation"]);
-    if (!rotation) return tl::unexpected(rotation.error());
+    if (!rotation) return std::unexpected(rotation.error());
     if (!rotation->supersedes(stored())) return {};
     return store(*rotation, wire::passwords_from_json(value["passwords"]));
   });
@@ -123,7 +123,7 @@ Result<wire::JsonValue> PasswordSync::answer_command(const wire::JsonValue& mess
     const auto done = expect_rotation_step(node_.in_directory("secrets"), message.text("previous"))
                           .and_then([&] { return wire::rotation_from_json(message["publish"]); })
                           .and_then([&](const wire::PasswordRotation& rotation) { return store(rotation, {}); });
-    if (!done) return tl::unexpected(done.error());
+    if (!done) return std::unexpected(done.error());
   }
   wire::JsonValue steps;
   for (const auto& [name, report] : reports_) {
@@ -137,14 +137,14 @@ Result<wire::JsonValue> PasswordSync::answer(const std::string& body, const std:
   const net::HostProof proof{request.text("certificate"), request.text("message"), request.text("signature")};
   const wire::JsonValue message = wire::parse_json_value(proof.message).value_or(wire::JsonValue());
   const auto host = authenticate_password_request(node_, proof, message, peer_address);
-  if (!host) return tl::unexpected(host.error());
+  if (!host) return std::unexpected(host.error());
   if (host->name == node_.self.name) return answer_command(message);
   reports_[host->name] = {message.text("loaded"), loop_.now()};
   wire::PasswordRotation rotation = stored();
   wire::JsonValue out = wire::JsonValue::object();
   if (rotation.generation == 0 || rotation.step() == message.text("stored")) return out;
   auto passwords = read_passwords(node_.in_directory("secrets"));
-  if (!passwords) return tl::unexpected(passwords.error());
+  if (!passwords) return std::unexpected(passwords.error());
   if (!host->has_data()) {
     const auto withheld = [](const auto& entry) { return entry.first != "pooler"; };
     std::erase_if(*passwords, withheld);

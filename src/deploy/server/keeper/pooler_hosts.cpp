@@ -19,7 +19,7 @@ Result<JoinRequest> authenticate_pooler_host(const NodeFile& node, const std::st
   auto request = parse_request(body);
   if (!request) return request;
   const auto secrets = ensure_secrets(node);
-  if (!secrets) return tl::unexpected(secrets.error());
+  if (!secrets) return std::unexpected(secrets.error());
   auto accepted =
       read_rotation(node.in_directory("secrets")).value_or(wire::PasswordRotation()).both_passwords("pooler");
   accepted.push_back(secrets->pooler);
@@ -37,17 +37,17 @@ Result<JoinRequest> authenticate_pooler_host(const NodeFile& node, const std::st
 
 Task<Result<PoolerHosts>> read_pooler_hosts(dcs::Store& store, const NodeFile& node, BootTime deadline) {
   const auto range = co_await store.range_prefix(pooler_hosts_key(node), dcs::Read::linearizable, deadline);
-  if (!range) co_return tl::unexpected(range.error());
+  if (!range) co_return std::unexpected(range.error());
   PoolerHosts list;
   if (!range->kvs.empty()) {
     const auto value = wire::parse_json_value(range->kvs.front().value);
-    if (!value) co_return tl::unexpected(value.error());
+    if (!value) co_return std::unexpected(value.error());
     list.hosts = servers_of(*value);
     list.revision = range->kvs.front().mod;
   } else if (!node.poolers.empty()) {
     list.hosts = node.poolers;
     const auto restored = co_await write_pooler_hosts(store, node, list, deadline);
-    if (!restored) co_return tl::unexpected(restored.error());
+    if (!restored) co_return std::unexpected(restored.error());
   }
   co_return list;
 }
@@ -59,7 +59,7 @@ Task<Result<void>> write_pooler_hosts(dcs::Store& store, const NodeFile& node, P
   txn.then_ops.push_back(
       dcs::Op::put(pooler_hosts_key(node), wire::format_json_value(json_of(list.hosts), JsonStyle::compact)));
   const auto result = co_await store.txn(std::move(txn), deadline);
-  if (!result) co_return tl::unexpected(result.error());
+  if (!result) co_return std::unexpected(result.error());
   if (!result->succeeded)
     co_return fail(Errc::conflict, "the list of pooler hosts was changed concurrently; try again");
   list.revision = result->header.revision;
@@ -75,10 +75,10 @@ Result<std::string> sign_for_role(const net::Authority& authority, const JoinReq
 Task<Result<wire::JsonValue>> answer_pooler_host(net::Loop& loop, dcs::Store& store, NodeFile node, std::string path,
                                                  std::string body, std::string peer_address) {
   const auto request = authenticate_pooler_host(node, body);
-  if (!request) co_return tl::unexpected(request.error());
+  if (!request) co_return std::unexpected(request.error());
   const BootTime deadline = loop.after(2s);
   auto list = co_await read_pooler_hosts(store, node, deadline);
-  if (!list) co_return tl::unexpected(std::move(list.error()).context("etcd"));
+  if (!list) co_return std::unexpected(std::move(list.error()).context("etcd"));
   wire::JsonValue out;
   out.set("monitoring", monitoring_enabled(node));
   if (path != "/pooler/state") {
@@ -92,14 +92,14 @@ Task<Result<wire::JsonValue>> answer_pooler_host(net::Loop& loop, dcs::Store& st
       const auto certificate =
           read_authority(node).and_then([&](const net::Authority& ca) { return sign_for_role(ca, *request); });
       const auto expiry = certificate.and_then(net::certificate_ends);
-      if (!expiry) co_return tl::unexpected(expiry.error());
+      if (!expiry) co_return std::unexpected(expiry.error());
       host->certificate_ends = format_utc(*expiry);
       out.set("certificate", *certificate);
     } else {
       co_return fail(Errc::not_found, "unknown request");
     }
     const auto written = co_await write_pooler_hosts(store, node, *list, deadline);
-    if (!written) co_return tl::unexpected(written.error());
+    if (!written) co_return std::unexpected(written.error());
   }
   out.set("servers", json_of(node.servers)).set("poolers", json_of(list->hosts));
   co_return out.set("authority", os::read_file(node.authority_certificate()).value_or(""));

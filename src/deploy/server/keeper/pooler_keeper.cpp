@@ -22,7 +22,7 @@ bool includes_host(const std::vector<Server>& hosts, const Server& host) {
 
 Result<void> refresh_pooler_host(net::Loop& loop, NodeFile& node) {
   const auto state = call_keepers(loop, node, "/pooler/state");
-  if (!state) return tl::unexpected(state.error());
+  if (!state) return std::unexpected(state.error());
   NodeFile current = node;
   current.servers = servers_of((*state)["servers"]);
   current.poolers = servers_of((*state)["poolers"]);
@@ -44,9 +44,9 @@ Result<void> refresh_pooler_host(net::Loop& loop, NodeFile& node) {
     return stored;
   if (!net::is_due(os::read_file(node.certificate()).value_or(""), loop.wall_now())) return {};
   auto renewed = call_keepers(loop, node, "/pooler/renew");
-  if (!renewed) return tl::unexpected(std::move(renewed.error()).context("could not renew the server certificate"));
+  if (!renewed) return std::unexpected(std::move(renewed.error()).context("could not renew the server certificate"));
   const auto expiry = net::certificate_ends(renewed->text("certificate"));
-  if (!expiry) return tl::unexpected(expiry.error());
+  if (!expiry) return std::unexpected(expiry.error());
   auto written = os::write_atomic(node.certificate(), renewed->text("certificate"), 0644);
   if (written) log::info("keeper", "server certificate renewed until={}", format_utc(*expiry));
   return written;
@@ -56,7 +56,7 @@ Result<void> refresh_pooler_host(net::Loop& loop, NodeFile& node) {
 
 Result<wire::JsonValue> call_keepers(net::Loop& loop, const NodeFile& node, const char* path) {
   const auto secrets = ensure_secrets(node);
-  if (!secrets) return tl::unexpected(secrets.error());
+  if (!secrets) return std::unexpected(secrets.error());
   const JoinRequest request{secrets->pooler, node.self.name, node.self.address,
                             os::read_file(node.certificate()).and_then(net::public_key_of).value_or("")};
   Error error{Errc::unavailable, "no data server is known"};
@@ -67,11 +67,11 @@ Result<wire::JsonValue> call_keepers(net::Loop& loop, const NodeFile& node, cons
     if (response) return response;
     if (error.code != Errc::denied) error = response.error();
   }
-  return tl::unexpected(error);
+  return std::unexpected(error);
 }
 
 Result<bool> pooler_host_listed(net::Loop& loop, const NodeFile& node) {
-  return call_keepers(loop, node, "/pooler/state").map([&](const wire::JsonValue& state) {
+  return call_keepers(loop, node, "/pooler/state").transform([&](const wire::JsonValue& state) {
     return includes_host(servers_of(state["poolers"]), node.self);
   });
 }

@@ -60,9 +60,9 @@ Task<Result<void>> tell_pooler(net::Loop& loop, const NodeFile& node) {
   target.sslmode = "require";
   net::PgConnection console(loop);
   if (auto open = co_await console.connect(std::move(target), loop.after(3s)); !open)
-    co_return tl::unexpected(open.error());
+    co_return std::unexpected(open.error());
   auto done = co_await console.query("RELOAD", {}, loop.after(5s));
-  if (!done) co_return tl::unexpected(done.error());
+  if (!done) co_return std::unexpected(done.error());
   co_return Result<void>{};
 }
 
@@ -78,20 +78,20 @@ Task<Result<std::string>> new_certificate(net::Loop& loop, const NodeFile& node,
     if (certificate) co_return certificate;
     last = certificate.error();
   }
-  co_return tl::unexpected(std::move(last));
+  co_return std::unexpected(std::move(last));
 }
 
 Task<Result<void>> Renewal::renew_own(const NodeFile& node) {
   auto before = os::read_file(node.certificate());
-  if (!before) co_return tl::unexpected(before.error());
+  if (!before) co_return std::unexpected(before.error());
   if (!net::is_due(*before, loop_.wall_now())) co_return Result<void>{};
   auto key = net::public_key_of(*before);
-  if (!key) co_return tl::unexpected(key.error());
+  if (!key) co_return std::unexpected(key.error());
   auto certificate = co_await new_certificate(loop_, node, std::move(*key));
   if (!certificate)
-    co_return tl::unexpected(std::move(certificate.error()).context("could not renew the server certificate"));
+    co_return std::unexpected(std::move(certificate.error()).context("could not renew the server certificate"));
   const auto ends = net::certificate_ends(*certificate);
-  if (!ends) co_return tl::unexpected(ends.error());
+  if (!ends) co_return std::unexpected(ends.error());
   if (auto written = os::write_atomic(node.certificate(), *certificate, 0644); !written) co_return written;
   log::info("keeper", "server certificate renewed until={}", format_utc(*ends));
   co_return Result<void>{};
@@ -99,7 +99,7 @@ Task<Result<void>> Renewal::renew_own(const NodeFile& node) {
 
 Task<Result<void>> Renewal::follow_authority(const NodeFile& node) {
   auto own = os::read_file(node.authority_certificate());
-  if (!own) co_return tl::unexpected(own.error());
+  if (!own) co_return std::unexpected(own.error());
   const std::string key = cluster_key(node, "authority");
   auto range = co_await store_.range_prefix(key, dcs::Read::linearizable, loop_.after(5s));
   if (!range) co_return Result<void>{};  // etcd is unreachable; the certificate is valid for years
@@ -120,12 +120,12 @@ Task<Result<void>> Renewal::follow_authority(const NodeFile& node) {
   auto authority = read_authority(node);
   if (!authority || !net::is_due(*own, loop_.wall_now())) co_return Result<void>{};
   auto renewed = net::renew_authority(*authority);
-  if (!renewed) co_return tl::unexpected(renewed.error());
+  if (!renewed) co_return std::unexpected(renewed.error());
   dcs::Txn txn({revision == 0 ? dcs::Compare::absent(key) : dcs::Compare::mod_is(key, revision)},
                {dcs::Op::put(key, renewed->certificate)}, {});
   auto put = co_await store_.txn(
       std::move(txn), loop_.after(5s));  // if another server was first, the next poll fetches its certificate
-  if (!put) co_return tl::unexpected(put.error());
+  if (!put) co_return std::unexpected(put.error());
   co_return Result<void>{};
 }
 
@@ -133,7 +133,7 @@ Task<Result<void>> Renewal::follow_authority(const NodeFile& node) {
 Task<Result<void>> Renewal::restart_etcd(const NodeFile& node) {
   if (!os::exists(stale_mark(node))) co_return Result<void>{};
   auto lease = co_await store_.lease_grant(kRestartTakes, loop_.after(3s));
-  if (!lease) co_return tl::unexpected(lease.error());
+  if (!lease) co_return std::unexpected(lease.error());
   const std::string key = cluster_key(node, "restarts-etcd");
   dcs::Txn txn({dcs::Compare::absent(key)}, {dcs::Op::put(key, node.self.name, lease->id)}, {});
   auto mine = co_await store_.txn(std::move(txn), loop_.after(3s));

@@ -42,7 +42,7 @@ Result<void> restart_through_keeper(net::Loop& loop, const NodeFile& node, const
       {programs_url(server), "POST", wire::format_json_value(wire::JsonValue().set("program", program))}, 75s);
   // A keeper that restarts itself may close the connection first.
   if (!response && program == "keeper" && response.error().code == Errc::timeout) return {};
-  if (!response) return tl::unexpected(response.error());
+  if (!response) return std::unexpected(response.error());
   if (response->status != 200) return fail(Errc::invalid, client::message_of(*response));
   return {};
 }

@@ -19,7 +19,7 @@ Task<Result<net::Rows>> read_monitor_login(net::Loop& loop, NodeFile node, std::
   const BootTime deadline = loop.after(5s);
   net::PgConnection db(loop);
   const auto open = co_await db.connect(with_admin_settings(superuser_at(node, address, kPostgresPort)), deadline);
-  if (!open) co_return tl::unexpected(open.error());
+  if (!open) co_return std::unexpected(open.error());
   const std::string sql = fmt::format(
       "SELECT {} AS address, NOT pg_is_in_recovery() AS is_primary, pg_read_file({}, 0, 4096, true) AS password,"
       " current_setting('pgdba.ha_config', true) LIKE '% upstream=remote %' AS is_standby_leader,"
@@ -76,7 +76,7 @@ Result<void> store_monitor_password(const NodeFile& node, const Secret& password
 
 Result<void> ensure_monitor_login(net::Loop& loop, const NodeFile& node, const MonitorLogin& login) {
   const auto password = login.password ? Result<Secret>(*login.password) : generate_secret();
-  if (!password) return tl::unexpected(password.error());
+  if (!password) return std::unexpected(password.error());
   if (login.standby) return store_monitor_password(node, *password);
   std::string sql = fmt::format(
       "DO $$BEGIN IF to_regrole('{0}') IS NULL THEN CREATE ROLE {0}; END IF; END$$;"
@@ -84,7 +84,7 @@ Result<void> ensure_monitor_login(net::Loop& loop, const NodeFile& node, const M
       kMonitorUser);
   if (!login.password) {
     const auto verifier = net::scram_verifier(*password, kMonitorUser);
-    if (!verifier) return tl::unexpected(verifier.error());
+    if (!verifier) return std::unexpected(verifier.error());
     sql += " PASSWORD " + net::quote_literal(*verifier);
   }
   AdminSession session(loop, 30s);

@@ -121,7 +121,7 @@ Outcome<void> prepare_monitor_role(Context& context, const NodeFile& node) {
   };
   net::forget_libpq_environment();
   const auto login = net::run_blocking(context.loop, find_monitor_login(context.loop, node), context.loop.after(10s));
-  if (!login) return tl::unexpected(failure(login.error()));
+  if (!login) return std::unexpected(failure(login.error()));
   if (login->has_password && !login->password) {
     const std::string text =
         fmt::format("role {} has a password that no reachable server stores; it will be replaced", kMonitorUser);
@@ -132,7 +132,7 @@ Outcome<void> prepare_monitor_role(Context& context, const NodeFile& node) {
     }
   }
   if (context.progress.dry_run()) return {};
-  return ensure_monitor_login(context.loop, node, *login).map_error(failure);
+  return ensure_monitor_login(context.loop, node, *login).transform_error(failure);
 }
 
 }  // namespace
@@ -143,7 +143,7 @@ std::string ScrapeTarget::url() const {
 
 Outcome<ScrapeConfig> scrape_config(const NodeOptions& options) {
   const auto node = find_monitored_node(options);
-  if (!node) return tl::unexpected(node.error());
+  if (!node) return std::unexpected(node.error());
   if (!monitoring_enabled(*node))
     return give_up(Exit::failed, "monitoring is not enabled",
                    "sudo pgdba node monitoring enable --cluster " + node->cluster);
@@ -152,18 +152,18 @@ Outcome<ScrapeConfig> scrape_config(const NodeOptions& options) {
 
 Done set_monitoring(Context& context, const NodeOptions& options, bool enabled, std::optional<ScrapeConfig>& config) {
   auto node = find_monitored_node(options);
-  if (!node) return tl::unexpected(node.error());
-  if (auto root = need_root(); !root) return tl::unexpected(root.error());
+  if (!node) return std::unexpected(node.error());
+  if (auto root = need_root(); !root) return std::unexpected(root.error());
   if (!node->self.has_data())
     return give_up(Exit::refused, "only a data server can change the monitoring setting",
                    "the same command on a data server");
   const auto owner = os::choose_identity(node->directory());
-  if (!owner) return tl::unexpected(as_failure(owner.error()));
+  if (!owner) return std::unexpected(as_failure(owner.error()));
   const os::ActAs act(*owner);
   node->servers = newest_servers(context, *node);
   node->poolers = newest_pooler_hosts(context, *node);
   if (auto ready = enabled ? prepare_monitor_role(context, *node) : Outcome<void>(); !ready)
-    return tl::unexpected(ready.error());
+    return std::unexpected(ready.error());
   if (context.progress.dry_run()) {
     std::string plan = enabled ? fmt::format("would set up the role {}, start the exporters and open:\n", kMonitorUser)
                                : "would stop the exporters and close:\n";
@@ -179,7 +179,7 @@ Done set_monitoring(Context& context, const NodeOptions& options, bool enabled, 
     return net::run_blocking(context.loop, publish_monitoring(*etcd, *node, enabled, soon), soon);
   });
   if (!published)
-    return tl::unexpected(as_failure(published.error(), "sudo pgdba node list --cluster " + node->cluster));
+    return std::unexpected(as_failure(published.error(), "sudo pgdba node list --cluster " + node->cluster));
   context.progress.phase("stored the setting; waiting for all hosts to apply it");
   if (enabled) config = make_scrape_config(*node);
   return wait_for_scrape_targets(context, *node, enabled, context.loop.after(from_seconds(options.timeout_s)));

@@ -35,7 +35,7 @@ struct MetricsSource {
 Task<Result<net::Response>> fetch_metrics(net::Loop& loop, std::shared_ptr<MetricsSource> source) {
   if (!source->problem.empty()) co_return fail(Errc::unavailable, source->problem);
   const auto tls = net::TlsContext::client(source->tls);
-  if (!tls) co_return tl::unexpected(tls.error());
+  if (!tls) co_return std::unexpected(tls.error());
   net::HttpClient client(loop, *tls);
   source->disconnected = true;  // a failed login can take longer than the scraper waits
   auto response = co_await client.request(source->url, net::Request(), loop.after(10s));
@@ -119,7 +119,7 @@ Result<net::ProcessSpec> prepare_exporter(const NodeFile& node) {
   wire::JsonValue tls, yaml;
   tls.set("cert_file", node.certificate()).set("key_file", node.key());
   tls.set("client_ca_file", node.authority_certificate()).set("client_auth_type", "RequireAndVerifyClientCert");
-  return os::write_atomic(web_config, wire::format_yaml_value(yaml.set("tls_server_config", tls))).map([&] {
+  return os::write_atomic(web_config, wire::format_yaml_value(yaml.set("tls_server_config", tls))).transform([&] {
     return spec;
   });
 }
@@ -175,14 +175,14 @@ class MonitoringService {
     next_lookup_ = loop_.after(15s);
     auto process =
         prepare_exporter(node).and_then([&](const net::ProcessSpec& spec) { return net::Process::start(loop_, spec); });
-    if (!process) co_return tl::unexpected(process.error());
+    if (!process) co_return std::unexpected(process.error());
     exporter_ = std::move(*process);
     co_return Result<void>();
   }
 
   Task<Result<void>> update_pooler(const NodeFile& node) {
     const auto changed = configure_pooler_metrics(node);
-    if (!changed) co_return tl::unexpected(changed.error());
+    if (!changed) co_return std::unexpected(changed.error());
     if (const auto pooler = *changed ? find_service_process(node, "pooler") : std::nullopt) {
       co_await loop_.sleep_for(2s);  // a pooler that has just started does not handle SIGHUP yet
       os::send_signal(*pooler, SIGHUP);

@@ -36,18 +36,18 @@ Task<Result<void>> publish_monitoring(dcs::Store& store, NodeFile node, bool ena
   dcs::Txn txn;
   txn.then_ops.push_back(dcs::Op::put(monitoring_key(node), enabled ? "on" : "off"));
   const auto done = co_await store.txn(std::move(txn), deadline);
-  co_return done.map([](const auto&) {});
+  co_return done.transform([](const auto&) {});
 }
 
 Task<Result<void>> fetch_monitoring(dcs::Store& store, NodeFile node, BootTime deadline) {
   const std::string key = monitoring_key(node);
   const auto range = co_await store.range_prefix(key, dcs::Read::linearizable, deadline);
-  if (!range) co_return tl::unexpected(range.error());
+  if (!range) co_return std::unexpected(range.error());
   if (!range->kvs.empty()) co_return store_monitoring(node, range->kvs.front().value == "on");
   if (!monitoring_enabled(node)) co_return Result<void>();
   dcs::Txn txn({dcs::Compare::absent(key)}, {dcs::Op::put(key, "on")}, {});
   const auto done = co_await store.txn(std::move(txn), deadline);
-  co_return done.map([](const auto&) {});
+  co_return done.transform([](const auto&) {});
 }
 
 bool monitoring_enabled(const NodeFile& node) {
@@ -65,7 +65,7 @@ Result<void> store_monitoring(const NodeFile& node, bool enabled) {
 Result<bool> configure_pooler_metrics(const NodeFile& node) {
   if (node.self.role == Role::witness) return false;
   auto ini = os::read_file(node.pooler_ini());
-  if (!ini) return tl::unexpected(ini.error());
+  if (!ini) return std::unexpected(ini.error());
   const std::string line = pooler_metrics_line();
   const size_t at = ini->find(line);
   const bool enabled = monitoring_enabled(node);
@@ -74,7 +74,7 @@ Result<bool> configure_pooler_metrics(const NodeFile& node) {
   if (enabled && !os::port_is_free(kPoolerMetricsPort))
     return fail(Errc::unavailable, os::describe_holder(os::find_holder(kPoolerMetricsPort)));
   const std::string changed = enabled ? add_pooler_metrics(*ini) : ini->erase(at, line.size());
-  return os::write_atomic(node.pooler_ini(), changed).map([] { return true; });
+  return os::write_atomic(node.pooler_ini(), changed).transform([] { return true; });
 }
 
 std::string keep_pooler_metrics(const NodeFile& node, std::string ini) {

@@ -26,14 +26,14 @@ Result<std::string> statements(const Secrets& secrets) {
                                                {kReplicator, &secrets.replication, "REPLICATION"},
                                                {kRewinder, &secrets.rewind, ""}}) {
     auto verifier = net::scram_verifier(*password, user);
-    if (!verifier) return tl::unexpected(verifier.error());
+    if (!verifier) return std::unexpected(verifier.error());
     out += fmt::format("CREATE ROLE {} LOGIN\n", user);  // fails where it exists
     out += fmt::format("ALTER ROLE {} LOGIN {} PASSWORD {}\n", user, rights, net::quote_literal(*verifier));
     verifiers += (verifiers.empty() ? "" : ", ") + net::quote_literal(*verifier);
   }
   // The role exists only in data that pgdba has managed before. Otherwise this fails, and the agent creates the role.
   auto pooler = net::scram_verifier(secrets.pooler, kPoolerUser);
-  if (!pooler) return tl::unexpected(pooler.error());
+  if (!pooler) return std::unexpected(pooler.error());
   out += fmt::format("ALTER ROLE {} LOGIN PASSWORD {}\n", kPoolerUser, net::quote_literal(*pooler));
   out += fmt::format("SELECT '{}' || count(*) FROM pg_authid WHERE rolpassword IN ({})\n", kGiven, verifiers);
   out += fmt::format("SELECT '{}' || rolname FROM pg_authid WHERE rolcanlogin AND rolpassword LIKE 'md5%'\n", kOldHash);
@@ -79,20 +79,20 @@ std::optional<std::string> problem_with_data(const std::string& data_dir) {
 
 Result<std::map<std::string, std::string>> settings_of_data(const NodeFile& node) {
   auto text = run_for_output({"env", "LC_ALL=C", node.bin_dir + "/pg_controldata", node.data()});
-  if (!text) return tl::unexpected(text.error());
+  if (!text) return std::unexpected(text.error());
   auto control = pg::parse_controldata(*text);
-  if (!control) return tl::unexpected(std::move(control.error()).context(node.data()));
+  if (!control) return std::unexpected(std::move(control.error()).context(node.data()));
   return std::move(control->settings);
 }
 
 Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile node, Secrets secrets,
                                                       os::Identity identity, BootTime deadline) {
   auto text = statements(secrets);
-  if (!text) co_return tl::unexpected(text.error());
+  if (!text) co_return std::unexpected(text.error());
   const std::string path = node.in_directory("roles.sql");
   {
     const os::ActAs act(identity);
-    if (auto written = os::write_atomic(path, *text); !written) co_return tl::unexpected(written.error());
+    if (auto written = os::write_atomic(path, *text); !written) co_return std::unexpected(written.error());
   }
   net::ProcessSpec spec;
   spec.argv = {"/bin/sh", "-c", "exec \"$@\" <\"$0\"", path, node.bin_dir + "/postgres", "--single", "-D", node.data()};
@@ -108,7 +108,7 @@ Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile 
   spec.run_as = net::RunAs{identity.uid, identity.gid, {}, identity.home};
   auto ran = co_await net::run_process(loop, std::move(spec), deadline);
   (void)os::remove_tree(path);
-  if (!ran) co_return tl::unexpected(std::move(ran.error()).context("PostgreSQL's single-user mode"));
+  if (!ran) co_return std::unexpected(std::move(ran.error()).context("PostgreSQL's single-user mode"));
   if (values_after(ran->output, kGiven) != std::vector<std::string>{"3"}) {
     co_return fail(Errc::invalid,
                    fmt::format("could not set passwords for the cluster's roles: PostgreSQL in single-user mode {}: {}",

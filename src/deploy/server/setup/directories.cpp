@@ -23,10 +23,10 @@ Result<void> restore_ownership(const std::string& path, const os::Identity& owne
   struct stat info {};
   if (::lstat(path.c_str(), &info) != 0 || info.st_uid == owner.uid || S_ISLNK(info.st_mode)) return {};
   const auto done = run_for_output({"chown", "-hR", fmt::format("{}:{}", owner.uid, owner.gid), path});
-  if (!done) return tl::unexpected(done.error());
+  if (!done) return std::unexpected(done.error());
   const os::ActAs act(owner);
   if (::chmod(path.c_str(), info.st_mode & 0700) != 0)
-    return tl::unexpected(os::errno_error("could not set the permissions of " + path));
+    return std::unexpected(os::errno_error("could not set the permissions of " + path));
   return {};
 }
 
@@ -54,7 +54,7 @@ Result<bool> restore_directories(const NodeFile& node, const os::Identity& owner
   if (done) done = make_state_directories(node, owner);
   if (done) done = restore_adopted_directory(node, owner);
   if (done && lost) done = stop_services(node, kAllServices, owner, 30s);
-  return done.map([&] { return lost; });
+  return done.transform([&] { return lost; });
 }
 
 }  // namespace pgdba::deploy

@@ -36,7 +36,7 @@ ClusterFile as_cluster(const NodeFile& node) {
 Result<void> systemctl(std::vector<std::string> arguments) {
   arguments.insert(arguments.begin(), "systemctl");
   auto done = run_for_output(arguments);
-  if (!done) return tl::unexpected(std::move(done.error()).context(join(arguments, " ")));
+  if (!done) return std::unexpected(std::move(done.error()).context(join(arguments, " ")));
   return {};
 }
 
@@ -67,7 +67,7 @@ Result<void> start_supervised(const NodeFile& node, const std::vector<Service>& 
     if (supervised.running(Supervised::supervisor)) return {};
   }
   auto started = start_supervisor(supervised, node.in_state("log/supervisor.log"), identity, "");
-  if (!started) return tl::unexpected(started.error());
+  if (!started) return std::unexpected(started.error());
   return {};
 }
 
@@ -89,7 +89,7 @@ Result<void> stop_one(const Supervised& supervised, const Spec& spec, const std:
   }
   // A guardian exits right after its PostgreSQL; any process that remains is hung.
   auto killed = os::kill_node({node_marker(spec.folder), data}, 10s);
-  if (!killed) return tl::unexpected(killed.error());
+  if (!killed) return std::unexpected(killed.error());
   return {};
 }
 
@@ -101,11 +101,11 @@ Result<void> give_directory(const std::string& path, mode_t mode, const os::Iden
   if (error)
     return fail(Errc::denied, fmt::format("cannot create the parent directory of {}: {}", path, error.message()));
   if (::mkdir(path.c_str(), mode) != 0 && errno != EEXIST)
-    return tl::unexpected(os::errno_error("cannot create " + path));
+    return std::unexpected(os::errno_error("cannot create " + path));
   const os::Fd directory(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
   if (!directory && os::is_folder(path)) return {};  // the target of a symbolic link keeps its owner
   if (!directory || ::fchown(directory.get(), identity.uid, identity.gid) != 0 || ::fchmod(directory.get(), mode) != 0)
-    return tl::unexpected(os::errno_error("cannot change the owner of " + path));
+    return std::unexpected(os::errno_error("cannot change the owner of " + path));
   return {};
 }
 
@@ -129,7 +129,7 @@ Result<Secrets> ensure_secrets(const NodeFile& node) {
   Secrets secrets;
   if (node.self.role == Role::witness) return secrets;
   auto password = read_pooler_secret(as_cluster(node));
-  if (!password) return tl::unexpected(password.error());
+  if (!password) return std::unexpected(password.error());
   secrets.pooler = std::move(*password);
   return secrets;
 }
@@ -143,9 +143,9 @@ Result<void> write_secrets(const NodeFile& node, const Secrets& secrets) {
 
 Result<net::Authority> read_authority(const NodeFile& node) {
   auto certificate = os::read_file(node.authority_certificate());
-  if (!certificate) return tl::unexpected(certificate.error());
+  if (!certificate) return std::unexpected(certificate.error());
   auto key = os::read_file(node.authority_key());
-  if (!key) return tl::unexpected(key.error());
+  if (!key) return std::unexpected(key.error());
   return net::Authority{Secret(std::move(*key)), std::move(*certificate)};
 }
 
@@ -239,7 +239,7 @@ Result<int64_t> service_restarts(const NodeFile& node, const std::string& name) 
   if (!has_systemd()) return Supervised(node.supervised()).read_exits(name).restarts;
   const auto output =
       run_for_output({"systemctl", "show", "--property=NRestarts", "--value", unit_name(node, {name, {}, {}})}, 5s);
-  if (!output) return tl::unexpected(output.error());
+  if (!output) return std::unexpected(output.error());
   if (const auto count = parse_int(trim(*output))) return *count;
   return fail(Errc::invalid, "unexpected output of systemctl: " + *output);
 }

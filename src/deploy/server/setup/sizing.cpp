@@ -109,7 +109,7 @@ void create_statements_extension(Context& context, const NodeFile& node) {
 Outcome<std::vector<ProposedSetting>> plan_downsizing(const Progress& progress, const NodeFile& node,
                                                       const Requirements& required) {
   if (required.settings.is_null()) return {};
-  if (auto found = check_preloaded_libraries(node, required.settings); !found) return tl::unexpected(found.error());
+  if (auto found = check_preloaded_libraries(node, required.settings); !found) return std::unexpected(found.error());
   const Resources resources = server_resources(node);
   const std::string buffers = required.settings.text("shared_buffers");
   if (resources.memory <= 0)

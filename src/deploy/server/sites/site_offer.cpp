@@ -25,7 +25,7 @@ Task<Result<JsonValue>> call_site_agent(net::Loop& loop, const NodeFile& node, c
   const client::Target cluster = node_target(node);
   client::Rest rest(loop, cluster.credentials, cluster.tls);
   const auto response = co_await rest.send(call, loop.after(5s));
-  if (!response) co_return tl::unexpected(response.error());
+  if (!response) co_return std::unexpected(response.error());
   if (response->status != 200) co_return fail(Errc::invalid, client::message_of(*response));
   co_return wire::parse_json_value(response->body);
 }
@@ -45,16 +45,16 @@ JsonValue second_site_config(const JsonValue& config, const model::SiteConfig& s
 Task<Result<std::string>> link_second_site(net::Loop& loop, const NodeFile& node, const JsonValue& config,
                                            model::SiteConfig site) {
   const auto authority = os::read_file(node.authority_certificate());
-  if (!authority) co_return tl::unexpected(authority.error());
+  if (!authority) co_return std::unexpected(authority.error());
   auto passwords = read_passwords(node.in_directory("secrets"));
-  if (!passwords) co_return tl::unexpected(passwords.error());
+  if (!passwords) co_return std::unexpected(passwords.error());
   passwords->erase("rest");
   site.state.first = true;
   site.state.generation = 1;
   const JsonValue patch = patched_config(slot_limit_patch(config, node.data() + "/pg_wal"), wire::site_patch(site));
   const client::Call call{https(node.self.address, kRestPort) + "/config", "PATCH", wire::format_json_value(patch)};
   const auto stored = co_await call_site_agent(loop, node, call);
-  if (!stored) co_return tl::unexpected(stored.error());
+  if (!stored) co_return std::unexpected(stored.error());
   log::info("keeper", "second site linked address={}", site.other.hosts.front());
 
   model::SiteConfig second{site.link, {}, {node.cluster, {}, *authority}};
@@ -71,23 +71,23 @@ Task<Result<std::string>> link_second_site(net::Loop& loop, const NodeFile& node
 Task<Result<std::string>> offer_to_second_site(net::Loop& loop, const NodeFile& node, const std::string& body) {
   JoinRequest request = parse_request(body).value_or(JoinRequest());
   request.role = Role::site;
-  if (auto valid = validate_token(node, request, loop.wall_now()); !valid) co_return tl::unexpected(valid.error());
+  if (auto valid = validate_token(node, request, loop.wall_now()); !valid) co_return std::unexpected(valid.error());
   model::SiteConfig site;
   site.link = net::sha256_hex("link " + request.secret.reveal()).substr(0, 16);
   const auto config = co_await linkable_config(loop, node, site.link);
-  if (!config) co_return tl::unexpected(config.error());
+  if (!config) co_return std::unexpected(config.error());
   const JsonValue fields = wire::parse_json_value(body).value_or(JsonValue());
   if (fields["site"].is_null()) {
     request.role = Role::data;
     const auto required = co_await requirements_for(loop, node, request);
-    co_return required.map(format_requirements);
+    co_return required.transform(format_requirements);
   }
   site.other = wire::site_address_of(fields["site"]);
   site.other.hosts.assign(1, request.address);
   if (problem_with_address(request.address) || problem_with_name(site.other.cluster) ||
       !net::fingerprint(site.other.authority))
     co_return fail(Errc::invalid, "the address, name or CA certificate of the new site is invalid");
-  if (auto used = consume_token(node, request, loop.wall_now()); !used) co_return tl::unexpected(used.error());
+  if (auto used = consume_token(node, request, loop.wall_now()); !used) co_return std::unexpected(used.error());
   co_return co_await link_second_site(loop, node, *config, site);
 }
 
@@ -120,7 +120,7 @@ Task<Result<JsonValue>> linkable_config(net::Loop& loop, NodeFile node, std::str
     co_return fail(Errc::denied,
                    "the cluster already has another site; to replace it, first run: sudo pgdba cluster unlink");
   const auto typed = wire::parse_dynamic_config(wire::format_json_value(*config));
-  if (!typed) co_return tl::unexpected(typed.error());
+  if (!typed) co_return std::unexpected(typed.error());
   if (typed->config.standby_cluster)
     co_return fail(Errc::denied, "a standby cluster cannot have a second site; first run: sudo pgdba cluster promote");
   if (!typed->config.postgresql.use_slots)

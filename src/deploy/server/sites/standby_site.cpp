@@ -19,19 +19,19 @@ Result<std::string> StandbySite::request(const NodeFile& node, const wire::JsonV
   net::Loop& loop = context_.loop;
   const BootTime deadline = loop.after(40s);
   const auto authority = net::run_blocking(loop, fetch_authority(loop, token_, deadline), deadline);
-  if (!authority) return tl::unexpected(authority.error());
+  if (!authority) return std::unexpected(authority.error());
   const Temporary file(*authority);
   if (!file.good()) return fail(Errc::denied, "could not write to /tmp");
   net::TlsClientOptions options;
   options.ca_file = file.path();
   const auto tls = net::TlsContext::client(options);
-  if (!tls) return tl::unexpected(tls.error());
+  if (!tls) return std::unexpected(tls.error());
   const JoinRequest fields{token_.secret, node.self.name, node.self.address, {}, node.pg_major, installed_locales()};
   wire::JsonValue body = wire::parse_json_value(format_request(fields)).value_or(wire::JsonValue());
   const client::Call call{https(token_.address, kJoinPort) + kSiteOfferPath, "POST",
                           wire::format_json_value(body.set("site", site), JsonStyle::compact)};
   const auto response = Rest(loop, {}, *tls).call(call, deadline - loop.now());
-  if (!response) return tl::unexpected(response.error());
+  if (!response) return std::unexpected(response.error());
   if (response->status == 200) return response->body;
   const std::string reason = wire::parse_json_value(response->body).value_or(wire::JsonValue()).text("error");
   return fail(Errc::denied, fmt::format("{} rejected the request: {}", token_.address, reason));
@@ -41,7 +41,7 @@ Outcome<void> StandbySite::check(const NodeFile& node, const os::Identity& user,
   if (os::exists(offer_file(node))) return {};
   auto required = request(node, {}).and_then(parse_requirements);
   if (!required) {
-    return tl::unexpected(as_failure(
+    return std::unexpected(as_failure(
         required.error(), fmt::format("sudo pgdba node token --standby   on {} creates a new token", token_.address)));
   }
   // These concern the members of one etcd.
@@ -49,25 +49,25 @@ Outcome<void> StandbySite::check(const NodeFile& node, const os::Identity& user,
   required->etcd_version.clear();
   return check_requirements(context_, node, user, *required, options.allow_collation_mismatch)
       .and_then([&] { return plan_downsizing(context_.progress, node, *required); })
-      .map([&](std::vector<ProposedSetting> lowered) { lowered_ = std::move(lowered); });
+      .transform([&](std::vector<ProposedSetting> lowered) { lowered_ = std::move(lowered); });
 }
 
 Result<wire::JsonValue> StandbySite::fetch_offer(const NodeFile& node) {
   if (os::exists(offer_file(node))) return os::read_file(offer_file(node)).and_then(wire::parse_json_value);
   const auto authority = os::read_file(node.authority_certificate());
-  if (!authority) return tl::unexpected(authority.error());
+  if (!authority) return std::unexpected(authority.error());
   auto offer = request(node, wire::site_address_json({node.cluster, {node.self.address}, *authority}))
                    .and_then(wire::parse_json_value);
   if (!offer) return offer;
   wire::JsonValue config = (*offer)["config"];
   if (!lowered_.empty()) config = patched_config(config, tuning_patch(lowered_));
   offer->set("config", patched_config(config, slot_limit_patch(config, node.state())));
-  return os::write_atomic(offer_file(node), wire::format_json_value(*offer)).map([&] { return *offer; });
+  return os::write_atomic(offer_file(node), wire::format_json_value(*offer)).transform([&] { return *offer; });
 }
 
 Result<void> StandbySite::link(NodeFile& node) {
   const auto offer = fetch_offer(node);
-  if (!offer) return tl::unexpected(offer.error());
+  if (!offer) return std::unexpected(offer.error());
   const auto site = wire::site_config_of((*offer)["config"]);
   if (!site || !site->state.standby) return fail(Errc::invalid, offer_file(node) + " does not describe a standby site");
   node.initial_config = (*offer)["config"];
