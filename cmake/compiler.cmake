@@ -1,6 +1,6 @@
 # The cross compiler can be one release older; see tools/toolchain.
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16 AND NOT CMAKE_CROSSCOMPILING)
-  message(FATAL_ERROR "pgdba needs GCC 16 or later, but ${CMAKE_CXX_COMPILER} is ${CMAKE_CXX_COMPILER_VERSION}. Run: tools/setup run")
+  message(FATAL_ERROR "pgdba needs GCC 16 or later, but ${CMAKE_CXX_COMPILER} is ${CMAKE_CXX_COMPILER_VERSION}. Run: make clean build")
 endif()
 
 # Warnings and hardening, the same for every target.

@@ -23,8 +23,8 @@ add_library(pgdba_fmt INTERFACE)
 add_library(pgdba_spdlog INTERFACE)
 if(PGDBA_STATIC AND NOT DEFINED ENV{PGDBA_CONDA})  # conda-forge brings its own shared libraries
   set(Boost_USE_STATIC_LIBS ON)
-  find_library(PGDBA_UTF8PROC libutf8proc.a REQUIRED)
-  find_library(PGDBA_YAML libyaml-cpp.a REQUIRED)
+  set(PGDBA_UTF8PROC -l:libutf8proc.a)
+  set(PGDBA_YAML -l:libyaml-cpp.a)
   target_link_libraries(pgdba_fmt INTERFACE fmt::fmt-header-only)
   target_compile_definitions(pgdba_spdlog INTERFACE SPDLOG_FMT_EXTERNAL)  # its header-only target would link libfmt
   set(CMAKE_SKIP_RPATH ON)

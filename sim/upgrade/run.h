@@ -12,7 +12,7 @@ namespace pgdba::sim::upgrade {
 
 struct Rule {
   std::string_view name;
-  bool ha::UpgradeRules::*flag = nullptr;
+  bool ha::UpgradeRules::* flag = nullptr;
 };
 
 inline constexpr std::array kRules = {

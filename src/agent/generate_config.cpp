@@ -218,7 +218,7 @@ Result<void> write_generated_config(const std::string& file, const ConfigDraft& 
       return os::fail_errno(Errc::unavailable, "standard output");
     return {};
   }
-  struct stat info {};
+  struct stat info{};
   if (::lstat(file.c_str(), &info) == 0 && (!S_ISREG(info.st_mode) || info.st_size > 0))
     return fail(Errc::conflict, file + " already exists; specify another file, or none for standard output");
   std::error_code reported_by_write;

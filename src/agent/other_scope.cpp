@@ -48,7 +48,8 @@ Result<model::ClusterView> read_scope_keys(const ConfiguredMember& member, const
         net::run_blocking(loop, (*store)->range_prefix(scope.prefix(), dcs::Read::linearizable, deadline), deadline);
     if (range) return wire::build_cluster_view(scope.prefix(), range->kvs, {});
     if (range.error().code == Errc::denied || loop.now() >= limit)
-      return std::unexpected(std::move(range.error()).context(fmt::format("could not read {} in etcd", scope.prefix())));
+      return std::unexpected(
+          std::move(range.error()).context(fmt::format("could not read {} in etcd", scope.prefix())));
   }
 }
 

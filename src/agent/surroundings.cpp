@@ -17,8 +17,8 @@ namespace pgdba::agent {
 namespace {
 
 void add_disk(std::string place, const std::string& directory, std::set<dev_t>& seen, Surroundings& out) {
-  struct stat info {};
-  struct statvfs disk {};
+  struct stat info{};
+  struct statvfs disk{};
   if (::stat(directory.c_str(), &info) != 0 || seen.contains(info.st_dev) || ::statvfs(directory.c_str(), &disk) != 0)
     return;
   seen.insert(info.st_dev);
@@ -38,7 +38,7 @@ Surroundings look_around(const pg::Layout& layout) {
        at.increment(problem)) {
     add_disk(at->path().filename().string(), at->path().string(), seen, out);
   }
-  struct stat backup {};
+  struct stat backup{};
   if (::stat(layout.last_backup().c_str(), &backup) == 0) out.backup = WallTime{std::chrono::seconds(backup.st_mtime)};
   return out;
 }

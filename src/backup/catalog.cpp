@@ -46,9 +46,7 @@ Result<StanzaContent> read_stanza(Runner& runner, const Repository& repository) 
   return ask_stanza(runner, repository).and_then([&](Stanza stanza) {
     return ask_pgbackrest(runner, repository, {"--recurse", "--output=json", "repo-ls", archive_directory(stanza)})
         .and_then(parse_archive)
-        .transform([&](Archive archive) {
-          return StanzaContent{std::move(stanza), std::move(archive)};
-        });
+        .transform([&](Archive archive) { return StanzaContent{std::move(stanza), std::move(archive)}; });
   });
 }
 

@@ -36,7 +36,9 @@ Result<HighestRecord> find_highest_record(Runner& runner, const Repository& repo
 
 Result<std::optional<std::string>> read_current_stanza(Runner& runner, const Repository& repository,
                                                        const std::vector<std::string>& stanzas) {
-  return find_highest_record(runner, repository, stanzas).transform([](const HighestRecord& found) { return found.stanza; });
+  return find_highest_record(runner, repository, stanzas).transform([](const HighestRecord& found) {
+    return found.stanza;
+  });
 }
 
 Result<void> record_current_stanza(Runner& runner, const Repository& repository) {

@@ -30,7 +30,9 @@ Answer catalog_job(Job& job) {
   auto repository = job.repository();
   if (!repository) return std::unexpected(repository.error());
   const auto timeline = static_cast<uint32_t>(job.order.integer("timeline"));
-  return ask_catalog(job.runner, *repository, {}, timeline).transform([](const Catalog& found) { return json_of(found); });
+  return ask_catalog(job.runner, *repository, {}, timeline).transform([](const Catalog& found) {
+    return json_of(found);
+  });
 }
 
 Answer keys_job(Job& job) {
@@ -100,7 +102,8 @@ Result<Repository> Job::repository() {
   auto keys = own ? find_keys(*this, plan->keys) : keys_of(order["keys"]);
   if (!keys) return std::unexpected(keys.error());
   Repository out{*plan, std::move(*keys), own ? work() : scratch.path};
-  if (auto written = own ? keep_repository(out) : write_settings(out); !written) return std::unexpected(written.error());
+  if (auto written = own ? keep_repository(out) : write_settings(out); !written)
+    return std::unexpected(written.error());
   return out;
 }
 

@@ -172,7 +172,7 @@ Answer flush_job(Job& job) {
 
 Answer undo_overrides_job(Job& job) {
   const std::vector<std::string> names = pg::archive_overrides(job.layout);
-  struct stat file {};
+  struct stat file{};
   if (names.empty() || ::stat(job.layout.auto_conf().c_str(), &file) != 0) return wire::JsonValue::object();
   const int64_t since = std::min<int64_t>(file.st_mtime, job.order.integer("since", file.st_mtime)) - 1;
   // SQL cannot lose a concurrent ALTER SYSTEM. The file is edited only if that fails, as with allow_alter_system=off.

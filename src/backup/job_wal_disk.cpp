@@ -12,7 +12,7 @@ namespace {
 
 // The kernel's boot ID and the device number, which are the same in all containers of a host.
 std::string wal_disk_identity(const pg::Layout& layout) {
-  struct stat status {};
+  struct stat status{};
   // A member that is being cloned has no pg_wal yet.
   if (::stat(layout.in_data("pg_wal").c_str(), &status) != 0) (void)::stat(layout.state_dir.c_str(), &status);
   return fmt::format("{} {}", trim(os::read_prefix("/proc/sys/kernel/random/boot_id", 64)), status.st_dev);

@@ -172,8 +172,7 @@ std::string random_word() {
 
 std::string new_stanza(const std::string& cluster) {
   std::string out = cluster;
-  std::ranges::replace_if(
-      out, [](unsigned char c) { return std::isalnum(c) == 0 && c != '-'; }, '_');
+  std::ranges::replace_if(out, [](unsigned char c) { return std::isalnum(c) == 0 && c != '-'; }, '_');
   return out + "-" + random_word();
 }
 

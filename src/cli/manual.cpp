@@ -102,7 +102,8 @@ Done write_manual(CommandContext& context, const CLI::App& app, const std::strin
     files.emplace_back(fmt::format("man/{}.1", name), man_page(command, all));
   }
   for (const auto& [name, text] : files) {
-    if (auto done = write_text(fmt::format("{}/{}", directory, name), text); !done) return std::unexpected(done.error());
+    if (auto done = write_text(fmt::format("{}/{}", directory, name), text); !done)
+      return std::unexpected(done.error());
   }
   return Exit::done;
 }

@@ -158,7 +158,7 @@ Opened find_server_deployment(const NodeOptions& options) {
 
 Outcome<os::Identity> identity_at(const std::string& root) {
   // PostgreSQL's processes never run as root, so a cluster file of root's is of containers.
-  struct stat info {};
+  struct stat info{};
   if (::getuid() == 0 && ::lstat(cluster_file_path(root).c_str(), &info) == 0 && info.st_uid == 0)
     return os::current_identity();
   auto identity = os::choose_identity(root);

@@ -23,8 +23,7 @@ std::string for_shell(std::string_view text) {
 
 // Names of roles and databases may hold anything, also what a terminal obeys.
 std::string printable(std::string text) {
-  std::ranges::replace_if(
-      text, [](char c) { return static_cast<unsigned char>(c) < ' ' || c == 0x7f; }, ' ');
+  std::ranges::replace_if(text, [](char c) { return static_cast<unsigned char>(c) < ' ' || c == 0x7f; }, ' ');
   return text;
 }
 

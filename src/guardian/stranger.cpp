@@ -24,7 +24,7 @@ bool ends_with(const char* text, size_t length, const char* end) {
 bool is_postgres_in(const struct stat& directory, pid_t pid) {
   char path[48];
   char program[4096];
-  struct stat cwd {};
+  struct stat cwd{};
   std::snprintf(path, sizeof path, "/proc/%d/cwd", static_cast<int>(pid));
   if (stat(path, &cwd) != 0 || cwd.st_dev != directory.st_dev || cwd.st_ino != directory.st_ino) return false;
   std::snprintf(path, sizeof path, "/proc/%d/exe", static_cast<int>(pid));
@@ -40,7 +40,7 @@ bool is_postgres_in(const struct stat& directory, pid_t pid) {
 }
 
 struct Search {
-  struct stat directory {};
+  struct stat directory{};
   bool (*spared)(pid_t) = nullptr;
   int count = 0;
 };
@@ -55,7 +55,7 @@ void kill_if_postgres(pid_t pid, void* context) {
 }  // namespace
 
 int open_stranger(int data_dir, pid_t pid) {
-  struct stat directory {};
+  struct stat directory{};
   const int pidfd = open_pidfd(pid, start_time_of(pid));
   if (pidfd < 0) return -1;
   // Looked at after opening, so that the descriptor means the process that was looked at.

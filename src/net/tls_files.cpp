@@ -27,7 +27,7 @@ TlsEnds ends_of(TlsContext& tls) {
 std::string TlsFiles::look() const {
   std::string out;
   for (const std::string& path : paths_) {
-    struct stat file {};
+    struct stat file{};
     if (!path.empty() && ::stat(path.c_str(), &file) == 0)
       out += fmt::format("{} {} {}.{};", file.st_ino, file.st_size, file.st_mtim.tv_sec, file.st_mtim.tv_nsec);
   }

@@ -94,7 +94,7 @@ Outcome<std::string> prepare_access_patch(ClusterAction& action, const std::stri
   const auto support = query_access_support(action, action.before);
   if (!support) return std::unexpected(support.error());
   const bool generated = support->status.boolean("generated");
-  const std::string result = generated ? enable_given_lists(patch) : patch;
+  std::string result = generated ? enable_given_lists(patch) : patch;
   const wire::AccessSettings before = wire::parse_access_settings(current);
   const wire::AccessSettings after = patched_access_settings(current, result);
   const auto refuse = [](const std::string& reason, const std::string& hint) {

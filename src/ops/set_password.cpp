@@ -15,7 +15,7 @@ namespace {
 
 struct ManagedRole {
   const char* name;
-  Secret deploy::Secrets::*secret;
+  Secret deploy::Secrets::* secret;
 };
 
 constexpr std::array<ManagedRole, 4> kManagedRoles = {{{deploy::kSuperuser, &deploy::Secrets::superuser},

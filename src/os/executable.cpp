@@ -83,7 +83,7 @@ std::string installed_path(pid_t pid) {
 }
 
 std::string file_identity(const std::string& path) {
-  struct stat info {};
+  struct stat info{};
   return ::stat(path.c_str(), &info) == 0 ? fmt::format("{}:{}", info.st_dev, info.st_ino) : "";
 }
 

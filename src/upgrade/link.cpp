@@ -12,7 +12,7 @@ namespace {
 
 // Whether the local file equals the primary's, after appending the empty pages that it lacks.
 bool match_size(const std::string& path, const ManifestEntry& entry) {
-  struct stat info {};
+  struct stat info{};
   if (::lstat(path.c_str(), &info) != 0 || !S_ISREG(info.st_mode)) return false;
   const auto size = static_cast<uint64_t>(info.st_size);
   return size == entry.size ||
@@ -20,7 +20,7 @@ bool match_size(const std::string& path, const ManifestEntry& entry) {
 }
 
 Result<void> build_directory(const Workspace& work, const std::vector<ManifestEntry>& manifest, Transfer& transfer) {
-  struct stat old_directory {};
+  struct stat old_directory{};
   if (::stat(work.layout.data_dir.c_str(), &old_directory) != 0)
     return os::fail_errno(Errc::unavailable, work.layout.data_dir);
   ::umask(~old_directory.st_mode & 0077);  // keeps group access

@@ -138,7 +138,9 @@ Answer restore_passwords_job(Job& job) {
   warnings->insert(warnings->end(), subscriptions->begin(), subscriptions->end());
   wire::JsonValue result = warnings_json(*warnings);
   result.set("id", job.order.text("id"));
-  return os::write_durably(saved_passwords_file(job), wire::format_json_value(result)).transform([&] { return result; });
+  return os::write_durably(saved_passwords_file(job), wire::format_json_value(result)).transform([&] {
+    return result;
+  });
 }
 
 }  // namespace pgdba::upgrade

@@ -109,7 +109,9 @@ Result<model::UpgradeMark> parse_upgrade_mark(std::string_view text) {
   if (!json) return std::unexpected(json.error());
   model::UpgradeMark::Stage stage{};
   if (!read_enum(kUpgradeStages, json->text("stage"), stage)) return fail(Errc::invalid, "unrecognized upgrade stage");
-  return upgrade_of((*json)["record"]).transform([&](const Upgrade& record) { return model::UpgradeMark{stage, record}; });
+  return upgrade_of((*json)["record"]).transform([&](const Upgrade& record) {
+    return model::UpgradeMark{stage, record};
+  });
 }
 
 }  // namespace pgdba::wire

@@ -111,7 +111,8 @@ Result<ha::UpgradeWrite> UpgradeApi::announcement(const JsonValue& order) const 
                           [](const auto& a, const auto& b) { return a.first == b.first; }))
     return fail(Errc::denied, "the leader or the members changed during the checks; repeat the command");
   for (const std::string& patch : {record->patch, record->undo_patch}) {
-    if (const auto valid = wire::patch_config(cluster.config_json, patch); !valid) return std::unexpected(valid.error());
+    if (const auto valid = wire::patch_config(cluster.config_json, patch); !valid)
+      return std::unexpected(valid.error());
   }
   record->from = local_.install().major();
   if (record->to <= record->from) return fail(Errc::denied, "the new version must be higher than the current one");

@@ -205,7 +205,8 @@ Done purge_unfinished_restore(Context& context, const std::string& root) {
     context.progress.plan(fmt::format("would delete {}\n", what));
     return Exit::done;
   }
-  if (auto sure = context.progress.confirm(fmt::format("Delete {}?", what)); !sure) return std::unexpected(sure.error());
+  if (auto sure = context.progress.confirm(fmt::format("Delete {}?", what)); !sure)
+    return std::unexpected(sure.error());
   const auto owner = identity_at(root);
   if (!owner) return std::unexpected(owner.error());
   {

@@ -35,7 +35,7 @@ std::map<std::string, Tablespace> tablespaces_of(const ClusterFile& cluster, con
   for (const std::string& oid : os::list_folder(directory)) {
     std::error_code error;
     const std::string target = std::filesystem::read_symlink(directory + "/" + oid, error).string();
-    struct stat info {};
+    struct stat info{};
     if (error || ::stat(target.c_str(), &info) != 0) continue;
     out[oid] = {target, {info.st_dev, info.st_ino}};
   }

@@ -104,7 +104,8 @@ Outcome<void> ServerDeployment::check_not_a_copy(net::Loop& loop) const {
 
 Outcome<PsqlLaunch> ServerDeployment::psql(Context& context) const {
   if (auto own = check_not_a_copy(context.loop); !own) return std::unexpected(own.error());
-  return connections().transform([&](const Connections& found) { return PsqlLaunch{found, node_.bin_dir, node_.pg_major}; });
+  return connections().transform(
+      [&](const Connections& found) { return PsqlLaunch{found, node_.bin_dir, node_.pg_major}; });
 }
 
 ConnectionInfo ServerDeployment::member_connection(const Sight& status, size_t index) const {

@@ -87,7 +87,7 @@ Outcome<void> AppCommand::load(bool lock) {
         fmt::format("SELECT pg_advisory_lock(hashtext('pgdba app'), hashtext({}))", net::quote_literal(options_.name)));
     if (!locked)
       return std::unexpected(as_failure(std::move(locked.error()).context("could not lock the application"),
-                                       "the same command, after other commands for it have finished"));
+                                        "the same command, after other commands for it have finished"));
   }
   auto app = read_app(session_, options_.name);
   if (!app) return std::unexpected(as_failure(app.error(), action_->status_command()));
@@ -184,7 +184,8 @@ void AppCommand::verify(AppAccess& access) {
 }
 
 Outcome<AppAccess> AppCommand::create() {
-  if (auto ready = load(true).and_then([&] { return check_conflicts(); }); !ready) return std::unexpected(ready.error());
+  if (auto ready = load(true).and_then([&] { return check_conflicts(); }); !ready)
+    return std::unexpected(ready.error());
   const auto failure = [&](const Error& error) {
     return std::unexpected(as_failure(error, command("create", options_.read_only)));
   };

@@ -68,7 +68,9 @@ Outcome<void> check_app_name(const std::string& name) {
 }
 
 Result<AppState> read_app(deploy::AdminSession& session, const std::string& name) {
-  return query_apps(session, "SELECT " + net::quote_literal(name)).transform([](const auto& apps) { return apps.front(); });
+  return query_apps(session, "SELECT " + net::quote_literal(name)).transform([](const auto& apps) {
+    return apps.front();
+  });
 }
 
 Result<std::vector<AppState>> read_apps(deploy::AdminSession& session) {

@@ -268,7 +268,8 @@ Done restart_for_archiving(Context& context, const deploy::TargetOptions& target
 Done backup_enable(Context& context, const BackupOptions& options) {
   const auto site = BackupSite::find(context, options.target);
   if (!site) return std::unexpected(site.error());
-  if (auto primary = require_primary(*site->action, "enable backups"); !primary) return std::unexpected(primary.error());
+  if (auto primary = require_primary(*site->action, "enable backups"); !primary)
+    return std::unexpected(primary.error());
   auto setup = plan_setup(context, options, *site);
   if (!setup) return std::unexpected(setup.error());
   auto good = check_setup(*site, *setup);

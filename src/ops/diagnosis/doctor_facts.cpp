@@ -274,8 +274,8 @@ void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& c
 void disk_facts(const deploy::LocalFiles& files, const Commands& commands, Facts& facts) {
   std::set<dev_t> seen;
   for (const auto& [member, directory] : files.disks) {
-    struct stat info {};
-    struct statvfs disk {};
+    struct stat info{};
+    struct statvfs disk{};
     if (::stat(directory.c_str(), &info) != 0 || !seen.insert(info.st_dev).second ||
         ::statvfs(directory.c_str(), &disk) != 0)
       continue;

@@ -86,7 +86,7 @@ void add_file(const std::string& from, const std::string& to, std::vector<Part>&
 // Its end, from a whole line on.
 void add_log(const std::string& from, const std::string& to, std::vector<Part>& parts) {
   const os::Fd fd(::open(from.c_str(), O_RDONLY | O_CLOEXEC));
-  struct stat info {};
+  struct stat info{};
   if (!fd || ::fstat(fd.get(), &info) != 0 || !S_ISREG(info.st_mode)) return;
   std::string text(kMostOfALog, '\0');
   const off_t begin = std::max<off_t>(0, info.st_size - static_cast<off_t>(kMostOfALog));
@@ -107,7 +107,7 @@ std::string as_file_name(std::string text) {
 }
 
 void add_states(Context& context, Rest& rest, const Examination& seen, std::vector<Part>& parts) {
-  struct utsname machine {};
+  struct utsname machine{};
   ::uname(&machine);
   parts.push_back({"about.txt", fmt::format("pgdba {}\n{} {} {}\n{}\n", kVersion, machine.sysname, machine.release,
                                             machine.machine, format_utc(context.loop.wall_now()))});

@@ -66,7 +66,9 @@ Result<std::string> RotationChecks::agent_step(const MemberSight& member, const 
   if (response->status == 401) return fail(Errc::denied, member.name + " rejects the password of the REST API");
   if (response->status == 501) return fail(Errc::not_found, member.name + " runs Patroni");
   if (response->status != 200) return fail(Errc::unavailable, member.name + ": " + client::message_of(*response));
-  return wire::parse_json_value(response->body).transform([](const wire::JsonValue& value) { return value.text("step"); });
+  return wire::parse_json_value(response->body).transform([](const wire::JsonValue& value) {
+    return value.text("step");
+  });
 }
 
 Result<void> RotationChecks::check_loaded(const std::string& step, const Secret& rest_password) {

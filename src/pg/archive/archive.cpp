@@ -361,7 +361,7 @@ void Archiver::give_up_old(const std::vector<std::string>& names) {
   const Layout& layout = server_.settings().layout;
   for (const std::string& name : names) {
     if (name.ends_with(".history")) continue;  // small, and no recovery reaches its timeline without it
-    struct stat mark {};
+    struct stat mark{};
     if (::stat(fmt::format("{}/archive_status/{}.ready", unarchived_directory(layout), name).c_str(), &mark) != 0)
       continue;
     if (std::time(nullptr) - mark.st_mtime < std::chrono::duration_cast<std::chrono::seconds>(kKept).count()) continue;

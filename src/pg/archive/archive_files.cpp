@@ -137,8 +137,7 @@ Result<void> set_copies_aside(const Layout& layout, const std::vector<std::strin
   if (failed) return fail(Errc::unavailable, fmt::format("cannot create {}: {}", aside(layout), failed.message()));
   for (const std::string& name : names) {
     const std::string wal = layout.in_data("pg_wal/" + name);
-    struct stat before {
-    }, after{};
+    struct stat before{}, after{};
     if (::stat(wal.c_str(), &before) != 0) continue;
     if (auto copied = os::copy_durably(wal, aside(layout, name)); !copied) return copied;
     // PostgreSQL gives a segment that it does not need another name before it writes into it again.

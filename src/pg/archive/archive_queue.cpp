@@ -82,7 +82,7 @@ std::string newest_archived_segment(const Layout& layout, uint32_t timeline) {
 std::vector<std::string> requeue_segments(const Layout& layout, uint32_t timeline, WallTime since) {
   std::vector<std::string> out;
   for (const std::string& name : archived_segments(layout, timeline)) {
-    struct stat status {};
+    struct stat status{};
     // PostgreSQL renames the status file, which changes only its ctime.
     if (::stat(archive_status_path(layout, name, ".done").c_str(), &status) == 0 &&
         status.st_ctime >= wire::epoch_seconds(since) && os::target_exists(layout.in_data("pg_wal/" + name)) &&

@@ -20,9 +20,9 @@ Result<std::string> set_last_segment_aside(const Layout& layout, const ControlDa
   if (!os::target_exists(layout.in_data("pg_wal/" + name)) || os::target_exists(mark + ".done") ||
       os::target_exists(mark + ".ready"))
     return std::string();
-  return set_copies_aside(layout, {name}).and_then([&] { return os::write_durably(mark + ".done", ""); }).transform([&] {
-    return std::string(name);
-  });
+  return set_copies_aside(layout, {name})
+      .and_then([&] { return os::write_durably(mark + ".done", ""); })
+      .transform([&] { return std::string(name); });
 }
 
 }  // namespace pgdba::pg

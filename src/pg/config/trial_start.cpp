@@ -327,7 +327,7 @@ std::string trial_files_fingerprint(const Layout& layout, const FileInputs& inpu
     files.push_back(setting_value(values, setting));
   std::string fingerprint;
   for (const std::string& file : files) {
-    struct stat info {};
+    struct stat info{};
     if (!file.empty() && ::stat(resolved_in_data(layout, file).c_str(), &info) == 0)
       fingerprint += fmt::format("{} {}.{}", info.st_ino, info.st_ctim.tv_sec, info.st_ctim.tv_nsec);
     fingerprint += ';';

@@ -79,7 +79,7 @@ Result<void> remove(const std::string& path) {
 
 // Identifies a directory independently of its name. Inode numbers are reused, so the creation time is included.
 std::string identity_of(const std::string& path) {
-  struct statx info {};
+  struct statx info{};
   if (::statx(AT_FDCWD, path.c_str(), AT_SYMLINK_NOFOLLOW, STATX_INO | STATX_BTIME, &info) != 0) return {};
   return fmt::format("{}.{}.{}", info.stx_ino, info.stx_btime.tv_sec, info.stx_btime.tv_nsec);
 }
@@ -202,7 +202,7 @@ std::string member_key(const Layout& layout) {
   char host[256] = {};
   ::gethostname(host, sizeof host - 1);
   const std::string directory = real(layout.state_dir);
-  struct stat info {};
+  struct stat info{};
   ::stat(directory.c_str(), &info);
   const std::string all = fmt::format("{}\n{}\n{}", host, directory, info.st_ino);
   return fmt::format("{}{:08x}{:08x}", kPrefix, path_hash(all), path_hash("again\n" + all));
@@ -244,7 +244,7 @@ std::string describe_left(const std::vector<std::string>& left, bool shared_mach
 }
 
 Result<std::string> take_folder(const Layout& layout, const std::string& wanted, std::string_view label) {
-  const std::string base = base_of(wanted);
+  std::string base = base_of(wanted);
   if (is_in_a_server(layout, base)) return take_own(layout.in_state(fmt::format("elsewhere/{}", label)));
   if (auto made = make(base); !made) return std::unexpected(made.error());
   if (is_own(layout, base)) {
@@ -255,8 +255,7 @@ Result<std::string> take_folder(const Layout& layout, const std::string& wanted,
   if (names->empty()) return base;
   // Preferably beside it, because the owner's pg_rewind treats everything below a directory as the owner's.
   const std::string key = member_key(layout), above = os::folder_of(base);
-  struct stat here {
-  }, there{};
+  struct stat here{}, there{};
   const bool same_disk =
       ::stat(base.c_str(), &here) == 0 && ::stat(above.c_str(), &there) == 0 && here.st_dev == there.st_dev;
   return take_own(same_disk && ::access(above.c_str(), W_OK | X_OK) == 0 ? base + "." + key : base + "/" + key);
@@ -304,7 +303,7 @@ std::string remembered_waldir(const Layout& layout) {
 }
 
 Result<void> remember_waldir(const Layout& layout) {
-  struct stat info {};
+  struct stat info{};
   if (::lstat(layout.in_data("pg_wal").c_str(), &info) != 0) return {};
   if (!S_ISLNK(info.st_mode)) return os::remove_durably(layout.in_state("waldir"));
   for (const Link& link : links_of(layout)) {
@@ -317,7 +316,7 @@ Result<void> remember_waldir(const Layout& layout) {
 
 Result<void> allow_tablespaces(const Layout& layout, bool allowed, bool recovering) {
   const std::string directory = layout.in_data("pg_tblspc");
-  struct stat info {};
+  struct stat info{};
   if (::stat(directory.c_str(), &info) != 0) return {};  // no data directory yet
   if (!allowed && recovering) {
     const std::string own = real(layout.state_dir);

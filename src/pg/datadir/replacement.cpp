@@ -44,7 +44,7 @@ Result<void> keep_aside(const Layout& layout, const std::string& kept) {
 }  // namespace
 
 Result<void> check_data_movable(const Layout& layout) {
-  struct statx data {};
+  struct statx data{};
   const bool known = ::statx(AT_FDCWD, layout.data_dir.c_str(), AT_SYMLINK_NOFOLLOW, STATX_TYPE, &data) == 0;
   const bool fixed = known && (S_ISLNK(data.stx_mode) || (data.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0);
   if (!fixed && ::access(os::folder_of(layout.data_dir).c_str(), W_OK) == 0) return {};

@@ -19,7 +19,7 @@ uint64_t directory_size(const std::string& directory) {
   std::error_code error;
   for (fs::recursive_directory_iterator at(directory, fs::directory_options::skip_permission_denied, error), end;
        !error && at != end; at.increment(error)) {
-    struct stat info {};
+    struct stat info{};
     if (::lstat(at->path().c_str(), &info) == 0) bytes += static_cast<uint64_t>(info.st_blocks) * 512;
   }
   return bytes;
@@ -34,9 +34,9 @@ std::string in_mb(uint64_t bytes) {
 Result<void> room_for(const std::string& data_dir, uint64_t need) {
   // On a compressing file system, file sizes do not indicate disk usage.
   constexpr long kZfs = 0x2fc12fc1;
-  struct statfs kind {};
+  struct statfs kind{};
   if (::statfs(data_dir.c_str(), &kind) == 0 && (kind.f_type == kZfs || kind.f_type == BTRFS_SUPER_MAGIC)) return {};
-  struct statvfs disk {};
+  struct statvfs disk{};
   if (::statvfs(data_dir.c_str(), &disk) != 0) return {};
   const uint64_t unused = static_cast<uint64_t>(disk.f_bavail) * disk.f_frsize;
   if (unused >= need) return {};

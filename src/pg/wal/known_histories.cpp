@@ -18,7 +18,7 @@ using Stamp = std::pair<ino_t, std::chrono::nanoseconds>;
 // None: it cannot be seen, or has just changed. A second change within one tick of the clock would leave the stamp as
 // it is.
 std::optional<Stamp> settled_stamp(const std::string& path) {
-  struct stat info {};
+  struct stat info{};
   if (::stat(path.c_str(), &info) != 0) return std::nullopt;
   const std::chrono::nanoseconds changed =
       std::chrono::seconds(info.st_ctim.tv_sec) + std::chrono::nanoseconds(info.st_ctim.tv_nsec);

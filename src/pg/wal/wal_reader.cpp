@@ -216,7 +216,7 @@ bool WalReader::open(uint64_t segment) {
   file_ = ::open(path_.c_str(), O_RDONLY | O_CLOEXEC);
   if (file_ < 0) return errno != ENOENT && fail_with_errno();
   segment_ = segment;
-  struct stat info {};
+  struct stat info{};
   if (::fstat(file_, &info) != 0) return fail_with_errno();
   if (static_cast<uint64_t>(info.st_size) == size_) return true;
   close();

@@ -12,7 +12,7 @@ namespace pgdba::pool {
 
 using AutoUnlink = boost::intrusive::link_mode<boost::intrusive::auto_unlink>;
 using Hook = boost::intrusive::list_member_hook<AutoUnlink>;
-template <class T, Hook T::*Member>
+template <class T, Hook T::* Member>
 using ListBy = boost::intrusive::list<T, boost::intrusive::member_hook<T, Hook, Member>,
                                       boost::intrusive::constant_time_size<false>>;
 

@@ -38,7 +38,7 @@ std::string Backend::settings_sql(const Parameters& from, const Parameters& to) 
   return context->parameters.set_query(from, to, pool_base->access.setting_functions, start && start->role != "none");
 }
 
-const std::string* Backend::session_value(std::string_view name, std::string SessionStart::*initial) const {
+const std::string* Backend::session_value(std::string_view name, std::string SessionStart::* initial) const {
   const std::string* value = find_setting(frontend->parameters->own, name);
   if ((value == nullptr || value->empty()) && start) value = &((*start).*initial);
   return value == nullptr || value->empty() ? nullptr : value;

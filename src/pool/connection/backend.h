@@ -95,7 +95,7 @@ class Backend : public Conn {
 
   [[nodiscard]] std::string settings_sql(const Parameters& from, const Parameters& to) const;
   // The client's own value of a parameter, or else the default of its role or database. Null: there is neither.
-  [[nodiscard]] const std::string* session_value(std::string_view name, std::string SessionStart::*initial) const;
+  [[nodiscard]] const std::string* session_value(std::string_view name, std::string SessionStart::* initial) const;
   // PostgreSQL fixes temp_buffers when a session first uses a temporary table.
   [[nodiscard]] bool is_caused_by_earlier_client(std::string_view error_message) const {
     return has_served && error_message.find("\"temp_buffers\"") != std::string_view::npos;

@@ -191,8 +191,7 @@ bool LoginQuery::has_short_default_timeout() const {
   };
   return std::ranges::any_of(rows_, [&](const auto& row) {
     std::string settings = decode_hex(row[default_settings]);
-    std::ranges::replace_if(
-        settings, [](char c) { return c == '{' || c == '}' || c == '"'; }, ',');
+    std::ranges::replace_if(settings, [](char c) { return c == '{' || c == '}' || c == '"'; }, ',');
     return std::ranges::any_of(split(settings, ','), is_short_timeout);
   });
 }

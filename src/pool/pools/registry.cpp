@@ -7,7 +7,7 @@ namespace pgdba::pool {
 namespace {
 
 size_t hash_of_names(std::string_view database, std::string_view user) {
-  return std::hash<std::string_view>{}(database)*31 + std::hash<std::string_view>{}(user);
+  return std::hash<std::string_view>{}(database) * 31 + std::hash<std::string_view>{}(user);
 }
 
 }  // namespace

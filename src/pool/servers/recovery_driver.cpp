@@ -344,7 +344,7 @@ bool RecoveryDriver::advance_failure(Client& client) {
   return true;
 }
 
-void RecoveryDriver::count(Client& client, uint64_t RecoveryCounters::*counter, std::string_view result) {
+void RecoveryDriver::count(Client& client, uint64_t RecoveryCounters::* counter, std::string_view result) {
   if (std::exchange(client.recovery->progress.counted, true)) return;
   ++(client.pool->recoveries.*counter);
   host_.log(LogLevel::info, &client, "transaction recovery: " + std::string(result));

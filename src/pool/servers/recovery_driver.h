@@ -49,7 +49,7 @@ class RecoveryDriver : Component<Assignment> {
   void repeat(Client& client);
   bool advance_repetition(Client& client);
   bool advance_failure(Client& client);
-  void count(Client& client, uint64_t RecoveryCounters::*counter, std::string_view result);
+  void count(Client& client, uint64_t RecoveryCounters::* counter, std::string_view result);
   void accept_repetition(Client& client);
   void finish(Client& client);
   void resume(Client& client);

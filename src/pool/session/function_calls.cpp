@@ -106,7 +106,7 @@ void FunctionCalls::resolve(Traces& traces, const References* references) {
   if (references == nullptr || !is_eligible(traces, *references)) return check_everything(traces);
   state_.catalog.expect_use();
   std::vector<Name> names;
-  const auto any = [&](bool Behavior::*flag) {
+  const auto any = [&](bool Behavior::* flag) {
     return std::ranges::any_of(
         names, [&](const Name& each) { return each.summary != nullptr && (*each.summary)->behavior.*flag; });
   };

@@ -294,8 +294,7 @@ void read_source(Source& source, std::string_view text, Language language, bool 
   SourceReader reader(own, language, utf8);
   if (language == Language::other) {  // only its quoted texts can be SQL
     std::string unquoted(text);
-    std::ranges::replace_if(
-        unquoted, [](char c) { return c == '\'' || c == '"' || c == '$'; }, ';');
+    std::ranges::replace_if(unquoted, [](char c) { return c == '\'' || c == '"' || c == '$'; }, ';');
     reader.read(unquoted);
     own.behavior.dynamic = own.behavior.external = true;
   } else {

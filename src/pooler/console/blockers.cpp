@@ -31,8 +31,7 @@ std::string describe_clients(std::vector<ConnFigures> clients) {
   if (clients.size() > kMostNamed) names.push_back(fmt::format("and {} more", clients.size() - kMostNamed));
   // Clients choose these names, and the text is printed on the operator's terminal.
   std::string text = join(names, ", ");
-  std::ranges::replace_if(
-      text, [](char c) { return static_cast<unsigned char>(c) < ' ' || c == 0x7f; }, ' ');
+  std::ranges::replace_if(text, [](char c) { return static_cast<unsigned char>(c) < ' ' || c == 0x7f; }, ' ');
   return text;
 }
 

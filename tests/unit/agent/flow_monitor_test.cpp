@@ -48,8 +48,7 @@ struct Flow : ::testing::Test {
   }
 
   // One reading per second; `before` changes the server before each.
-  wire::DataFlow read(
-      int count, const std::function<void()>& before = [] {}) {
+  wire::DataFlow read(int count, const std::function<void()>& before = [] {}) {
     for (int i = 0; i < count; ++i) {
       before();
       answers.asked_at += 1s;

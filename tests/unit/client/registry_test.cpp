@@ -43,7 +43,7 @@ TEST_F(RegistryTest, keeps_what_was_put_private_and_sorted) {
   auto read = registry().read();
   ASSERT_TRUE(read) << read.error().text;
   EXPECT_EQ(*read, (std::vector<Registered>{managed, external}));
-  struct stat info {};
+  struct stat info{};
   ASSERT_EQ(::stat(registry().file().c_str(), &info), 0);
   EXPECT_EQ(info.st_mode & 0777u, 0600u);
   EXPECT_TRUE(*registry().remove("a"));

@@ -45,9 +45,7 @@ const std::map<std::string, Rig::Event> kCommonEvents = {
        rig.view.pg.exit_after_panic = true;
      }},
     {"disk is gone",
-     [](Rig& rig, const std::string&) {
-       rig.failing = {"measure_wal", "mark_novote", "start_pg", "apply_config"};
-     }},
+     [](Rig& rig, const std::string&) { rig.failing = {"measure_wal", "mark_novote", "start_pg", "apply_config"}; }},
     {"disk hangs",
      [](Rig& rig, const std::string&) {
        rig.disk_hangs = true;

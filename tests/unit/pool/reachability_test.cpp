@@ -19,8 +19,7 @@ struct ProbeRounds {
   using Change = std::function<void(Observation&)>;
 
   // Returns the number of rounds until the primary is unreachable; 0: it never is.
-  int until_unreachable(
-      const Change& change = [](Observation&) {}, int most = 100) {
+  int until_unreachable(const Change& change = [](Observation&) {}, int most = 100) {
     for (int round = 1; round <= most; ++round) {
       Observation seen{.began = now, .ended = now + 1'000'000, .leader = LeaderStatus::known, .leadership = 1};
       seen.leader_active_at = now = seen.ended;

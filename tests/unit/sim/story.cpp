@@ -74,10 +74,7 @@ const std::map<std::string, Story::Event>& known_events() {
          w.etcd.wipe();
          w.etcd_replaced();
        }},
-      {"leader key deleted",
-       [](World& w, int) {
-         w.etcd.delete_key({KeyKind::leader, {}});
-       }},
+      {"leader key deleted", [](World& w, int) { w.etcd.delete_key({KeyKind::leader, {}}); }},
   };
   return events;
 }

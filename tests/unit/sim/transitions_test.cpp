@@ -19,10 +19,10 @@ using Transitions = std::set<std::pair<Situation, Situation>>;
 
 struct Scenario {
   std::string_view name;
-  Situation reaches;                         // The scenario fails unless this situation occurs.
-  std::string_view script;                   // The lines of a story (story.h), separated by semicolons.
-  void (*adjust_plan)(Plan&) = nullptr;      // By default, a leads and b and c follow.
-  bool ha::Rules::*disabled_rule = nullptr;  // If set, the scenario is omitted from the golden file.
+  Situation reaches;                          // The scenario fails unless this situation occurs.
+  std::string_view script;                    // The lines of a story (story.h), separated by semicolons.
+  void (*adjust_plan)(Plan&) = nullptr;       // By default, a leads and b and c follow.
+  bool ha::Rules::* disabled_rule = nullptr;  // If set, the scenario is omitted from the golden file.
 };
 
 void start_without_data(Plan& plan) {

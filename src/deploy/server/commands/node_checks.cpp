@@ -159,7 +159,7 @@ Outcome<void> check_server(const NodeFile& node) {
     problems.emplace_back("the name localhost does not resolve (/etc/hosts needs \"127.0.0.1 localhost\")");
   if (auto supported = check_etcd_is_supported(node.etcd_program); !supported)
     problems.push_back(supported.error().text);
-  struct statvfs disk {};
+  struct statvfs disk{};
   if (node.self.role != Role::pooler && ::statvfs("/var/lib", &disk) == 0 && disk.f_bavail * disk.f_frsize < kLeastDisk)
     problems.push_back(fmt::format("/var/lib has only {} left", human_bytes(disk.f_bavail * disk.f_frsize)));
   if (problems.empty()) return {};

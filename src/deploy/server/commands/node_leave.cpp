@@ -276,7 +276,7 @@ Done node_leave(Context& context, const NodeOptions& options) {
                    fmt::format("sudo pgdba node stop --cluster {0} && sudo pgdba node reset --cluster {0}   (on "
                                "each server; removes the cluster and keeps its files)",
                                node->cluster));
-  const Server server = *leaving;
+  const Server& server = *leaving;
   const auto timeout = from_seconds(options.timeout_s);
   auto done = name == node->self.name ? leave_here(context, *node, *identity, server, timeout)
                                       : forget_dead(context, *node, server, timeout);

@@ -16,7 +16,7 @@ using wire::JsonValue;
 
 struct NamedSecret {
   const char* name;
-  Secret Secrets::*field;
+  Secret Secrets::* field;
 };
 constexpr NamedSecret kSecrets[] = {{"superuser", &Secrets::superuser},
                                     {"replication", &Secrets::replication},

@@ -20,7 +20,7 @@ bool directory_is_unused(const std::string& path) {
 
 // Symbolic links are not followed, because the cluster's user could point them anywhere.
 Result<void> restore_ownership(const std::string& path, const os::Identity& owner) {
-  struct stat info {};
+  struct stat info{};
   if (::lstat(path.c_str(), &info) != 0 || info.st_uid == owner.uid || S_ISLNK(info.st_mode)) return {};
   const auto done = run_for_output({"chown", "-hR", fmt::format("{}:{}", owner.uid, owner.gid), path});
   if (!done) return std::unexpected(done.error());
@@ -44,7 +44,7 @@ Result<void> restore_adopted_directory(const NodeFile& node, const os::Identity&
 
 Result<bool> restore_directories(const NodeFile& node, const os::Identity& owner) {
   const bool lost = !os::exists(node.supervised()) && !os::exists(node.in_state("etcd/member/wal"));
-  struct stat info {};
+  struct stat info{};
   Result<void> done;
   if (::stat(node.state().c_str(), &info) != 0 || info.st_uid != owner.uid)
     done = give_directory(os::real_path(node.state()), 0700, owner);

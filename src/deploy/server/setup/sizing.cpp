@@ -31,7 +31,7 @@ Resources server_resources(const NodeFile& node) {
   if (resources.memory > 0) resources.limit_to(process_limits(files));
   // The data directory does not exist yet.
   for (std::string path = node.data(); resources.disk == 0 && path.starts_with('/'); path.erase(path.rfind('/'))) {
-    struct statvfs disk {};
+    struct statvfs disk{};
     if (::statvfs(path.c_str(), &disk) == 0) resources.disk = static_cast<int64_t>(disk.f_blocks * disk.f_frsize);
   }
   return resources;
