@@ -223,6 +223,8 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
   BootTime deadline = context.loop.after(from_seconds(options.timeout_s));
   auto answer = action.send(client::best_endpoint(before), "POST", options.failover ? "/failover" : "/switchover",
                             wire::format_switchover_request(request), from_seconds(options.timeout_s));
+  // The member waits for less time than --timeout allows.
+  if (answer && wire::is_switchover_status_unknown(client::message_of(*answer))) answer = give_up(Exit::timed_out, client::message_of(*answer));
   if (!answer && answer.error().exit != Exit::timed_out) return std::unexpected(answer.error());
   if (answer && answer->status >= 400 && answer->status < 500) {
     const bool wants_name = before.pause && options.candidate.empty();

@@ -89,6 +89,10 @@ RestAnswer switchover_status_unknown(const SwitchoverRequest& r, int64_t waited_
                            waited_seconds)};
 }
 
+bool is_switchover_status_unknown(std::string_view text) {
+  return text.contains(" status unknown");
+}
+
 RestAnswer switchover_scheduled(const SwitchoverRequest& r) {
   return {202, fmt::format("{} scheduled", title_of(r))};
 }

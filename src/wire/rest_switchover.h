@@ -35,6 +35,8 @@ std::optional<RestAnswer> judge_progress(const SwitchoverRequest& request, std::
                                          const model::ClusterView& view);
 // When waiting took too long; Patroni waits 2 * max(10 s, loop_wait).
 RestAnswer switchover_status_unknown(const SwitchoverRequest& request, int64_t waited_seconds);
+// Recognizes that response, also from Patroni. Its status code is that of a failure.
+bool is_switchover_status_unknown(std::string_view text);
 RestAnswer switchover_scheduled(const SwitchoverRequest& request);
 RestAnswer switchover_not_written();
 
