@@ -20,6 +20,11 @@ namespace {
 
 constexpr size_t kMaxFile = 64 << 20;
 
+// The configuration accepts a negative limit, as PgBouncer's does. The core knows only 0 for "unlimited".
+int limit(int32_t value) {
+  return std::max(value, 0);
+}
+
 Result<std::string> read_file(const std::string& path) {
   const os::Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!file) return os::fail_errno(Errc::not_found, "could not open \"" + path + "\"");
@@ -185,14 +190,14 @@ pool::Settings core_settings(const conf::PoolerSettings& from) {
   pool::Settings to;
   to.pool_mode = core_mode(from.pool_mode);
   to.max_client_conn = from.max_client_conn;
-  to.default_pool_size = from.default_pool_size;
-  to.min_pool_size = from.min_pool_size;
-  to.reserve_pool_size = from.reserve_pool_size;
+  to.default_pool_size = limit(from.default_pool_size);
+  to.min_pool_size = limit(from.min_pool_size);
+  to.reserve_pool_size = limit(from.reserve_pool_size);
   to.reserve_pool_timeout = from.reserve_pool_timeout;
-  to.max_db_connections = from.max_db_connections;
-  to.max_db_client_connections = from.max_db_client_connections;
-  to.max_user_connections = from.max_user_connections;
-  to.max_user_client_connections = from.max_user_client_connections;
+  to.max_db_connections = limit(from.max_db_connections);
+  to.max_db_client_connections = limit(from.max_db_client_connections);
+  to.max_user_connections = limit(from.max_user_connections);
+  to.max_user_client_connections = limit(from.max_user_client_connections);
   to.server_round_robin = from.server_round_robin;
   to.max_prepared_statements = from.max_prepared_statements > 0 ? static_cast<size_t>(from.max_prepared_statements) : 0;
   to.server_reset_query = from.server_reset_query;
@@ -250,11 +255,11 @@ pool::Database core_database(const conf::DatabaseEntry& entry, const std::string
   to.pool_mode = core_mode(entry.pool_mode);
   if (entry.session_tracking) to.session_tracking = core_tracking(*entry.session_tracking);
   if (entry.transaction_recovery) to.transaction_recovery = core_recovery(*entry.transaction_recovery);
-  to.pool_size = entry.pool_size;
-  to.min_pool_size = entry.min_pool_size;
-  to.reserve_pool_size = entry.reserve_pool_size;
-  to.max_connections = entry.max_db_connections;
-  to.max_client_connections = entry.max_db_client_connections;
+  to.pool_size = entry.pool_size.transform(limit);
+  to.min_pool_size = entry.min_pool_size.transform(limit);
+  to.reserve_pool_size = entry.reserve_pool_size.transform(limit);
+  to.max_connections = entry.max_db_connections.transform(limit);
+  to.max_client_connections = entry.max_db_client_connections.transform(limit);
   to.server_lifetime = entry.server_lifetime;
   to.query_wait_timeout = entry.query_wait_timeout;
   to.connect_query = entry.connect_query.value_or("");
@@ -270,10 +275,10 @@ pool::User core_user(const conf::UserEntry& entry) {
   pool::User to;
   to.name = entry.name;
   to.pool_mode = core_mode(entry.pool_mode);
-  to.pool_size = entry.pool_size;
-  to.reserve_pool_size = entry.reserve_pool_size;
-  to.max_connections = entry.max_user_connections;
-  to.max_client_connections = entry.max_user_client_connections;
+  to.pool_size = entry.pool_size.transform(limit);
+  to.reserve_pool_size = entry.reserve_pool_size.transform(limit);
+  to.max_connections = entry.max_user_connections.transform(limit);
+  to.max_client_connections = entry.max_user_client_connections.transform(limit);
   to.query_timeout = entry.query_timeout;
   to.idle_transaction_timeout = entry.idle_transaction_timeout;
   to.transaction_timeout = entry.transaction_timeout;

@@ -25,6 +25,16 @@ TEST(Config, what_a_session_has) {
   EXPECT_FALSE(core_of("prepared_statement_refresh", "0").refresh_statements);
 }
 
+TEST(Config, a_negative_limit_reaches_the_core_as_unlimited) {
+  EXPECT_EQ(core_of("default_pool_size", "-1").default_pool_size, 0);
+  EXPECT_EQ(core_of("max_db_connections", "-1").max_db_connections, 0);
+  EXPECT_EQ(core_of("max_user_connections", "-1").max_user_connections, 0);
+  conf::DatabaseEntry entry;
+  entry.pool_size = -1;
+  EXPECT_EQ(core_database(entry, "a").pool_size, 0);
+  EXPECT_EQ(core_database(entry, "a").max_connections, std::nullopt);
+}
+
 TEST(Config, an_entry_may_track_sessions_in_its_own_way) {
   auto tracking = [](std::string_view pairs) {
     return core_database(conf::parse_database_entry("a", pairs).entry, "a").session_tracking;
