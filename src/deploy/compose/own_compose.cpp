@@ -17,8 +17,8 @@ std::string installed_compose_folder() {
 
 Outcome<std::string> own_compose_folder(const client::Registry& registry, const std::string& directory,
                                         bool look_only) {
-  const std::string installed = installed_compose_folder(), root = registry.compose_folder(),
-                    own = root + "/deployments/docker";
+  const std::string installed = installed_compose_folder(), root = registry.compose_folder();
+  std::string own = root + "/deployments/docker";
   if (!os::exists(installed) || (directory != installed && directory != own)) return directory;
   if (look_only) return os::exists(own) ? own : directory;
   for (const std::string& part : {root.substr(0, root.rfind('/')), root}) {
