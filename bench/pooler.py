@@ -148,7 +148,7 @@ stats_users = postgres
         """Transactions, seconds of CPU and wake-ups so far."""
         with psycopg.connect(host="127.0.0.1", port=self.port, user="postgres", dbname="pgbouncer", autocommit=True,
                              row_factory=psycopg.rows.dict_row) as console:
-            done = sum(int(row["total_xact_count"]) for row in console.execute("show stats"))
+            done = sum(int(row["total_xact_count"]) for row in console.execute("show stats") if row["database"] != "pgbouncer")
         threads = [path.read_text() for path in pathlib.Path(f"/proc/{self.pid}/task").glob("*/status")]
         return done, self.cpu(), sum(int(re.search(r"^voluntary_ctxt_switches:\s+(\d+)", text, re.M).group(1)) for text in threads)
 
@@ -294,6 +294,8 @@ def rate_and_cost(pooler, load, seconds):
     load.send_signal(signal.SIGSTOP)
     last = after[0]
     while last != (last := pooler.counts()[0]):
+        if time.monotonic() > ended + 30:
+            raise SystemExit("the queue did not empty within 30 s")
         time.sleep(0.05)
     return (after[0] - before[0]) / (ended - began), (after[1] - before[1]) / (after[0] - before[0]) * 1e6
 
