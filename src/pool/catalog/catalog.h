@@ -59,6 +59,7 @@ class Catalog {
   // No client should wait for its versions.
   [[nodiscard]] bool is_large() const { return versions_.by_key.size() > kLarge; }
   [[nodiscard]] bool has_seen_all_ddl() const { return validity_.ddl.all == ddl_counts().all; }
+  [[nodiscard]] bool has_seen_code_ddl() const { return validity_.ddl.code == ddl_counts().code; }
   // It may lack new tables, but nothing that calls a function.
   [[nodiscard]] bool knows_code(int64_t now) const { return holds(validity_, now); }
   [[nodiscard]] bool is_current(int64_t now) const { return knows_code(now) && has_seen_all_ddl(); }

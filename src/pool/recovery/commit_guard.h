@@ -61,6 +61,8 @@ class CommitGuard : BackendPart {
     if (mode == RecoveryMode::off) return continues;
     current_.mode = mode;
     current_.began_at = now();
+    const auto& catalog = session_.catalog.attached();
+    current_.follows_unread_ddl = !catalog || !catalog->has_seen_code_ddl();
     current_.journal.reset();
     if (recovery() != nullptr || recovery_->repeated_reads_ != 0 || statements_.names().unnamed() || session_.has())
         [[unlikely]]

@@ -124,7 +124,7 @@ void Evidence::next_query() {
 void Evidence::prepare_proof(const Source& statements, const Catalog& catalog) {
   reach_ = reach_of(statements.references, definitions_, catalog.versions());
   const Behavior& behavior = reach_.behavior;
-  if (!reach_.missing.empty() || behavior.may_write() || behavior.unverifiable) return;
+  if (!reach_.missing.empty() || behavior.may_write() || behavior.unverifiable || subject_.follows_unread_ddl) return;
   if ((!subject_.standard_strings && behavior.has_body) || !catalog.predates(reach_, subject_.began_at)) return;
   unsent_ = CatalogQuery::for_versions(subject_.server, catalog.versions().total);
   add_identities(reach_, catalog.versions());

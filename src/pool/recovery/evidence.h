@@ -24,6 +24,7 @@ class Evidence {
   struct Subject {
     std::shared_ptr<const Catalog> catalog;  // provides the versions from before the transaction
     int64_t began_at = 0;
+    bool follows_unread_ddl = false;  // those versions were known to be outdated
     ServerTraits server;
     References calls;                  // what they do to the session has to be known
     std::optional<Source> statements;  // whether they can write has to be known

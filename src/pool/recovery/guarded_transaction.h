@@ -27,6 +27,7 @@ enum class BlockStep : uint8_t { none, statement, id, end };
 struct TransactionProgress {
   uint64_t id = 0;
   int64_t began_at = 0;
+  bool follows_unread_ddl = false;  // the catalog lacked objects that had been defined through this pooler
   RecoveryMode mode = RecoveryMode::off;
   Access access = Access::none;  // the maximum of its statements
   CommitState commit = CommitState::unsent;

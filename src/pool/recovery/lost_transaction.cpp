@@ -154,6 +154,7 @@ std::optional<LostTransaction> CommitGuard::describe_loss() const {
   lost.ignores_errors = recovery_->ignores_errors_;
   lost.subject.catalog = session_.catalog.attached();
   lost.subject.began_at = current_.began_at;
+  lost.subject.follows_unread_ddl = current_.follows_unread_ddl;
   lost.subject.server = server_.traits;
   lost.subject.standard_strings = space().parser_settings(*lost.parameters)->values[1] != "off";
   const bool changes_parser = session_.has(trace::parsing);

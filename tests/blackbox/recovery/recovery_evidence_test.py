@@ -291,6 +291,19 @@ def test_a_definition_that_changed_after_the_transaction_is_no_evidence(lossy, d
     cut.wait()
 
 
+def test_versions_that_lack_ddl_through_the_pooler_are_no_evidence(lossy, direct, request):
+    """The policy exists only between two catalog queries, because its transaction is followed at once by the statement."""
+    sql = "table unread"
+    direct.execute("create table unread as select 'stored' answer; alter table unread enable row level security; alter table unread owner to app;"
+                   "alter table unread force row level security")
+    request.addfinalizer(lambda: direct.execute("drop table unread"))
+    client = request.getfixturevalue("connect")("unread")
+    cut = cut_response(lossy, sql, before_close=lambda: direct.execute("drop policy storing on unread"))
+    client.sql("create policy storing on unread using (store() = 'stored')")
+    assert results_of(lossy, {"unread": start(client, sql, "simple")}) == {"unread": ("08007", 1)}
+    cut.wait()
+
+
 @pytest.mark.parametrize("kind", ["T", "C"])
 @pytest.mark.parametrize("form", ["simple", "extended"])
 def test_a_repeated_read_never_commits_a_write(lossy, direct, request, form, kind):

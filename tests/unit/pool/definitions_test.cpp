@@ -184,10 +184,22 @@ TEST(PoolEvidence, needs_versions_from_before_the_transaction) {
   const auto catalog = std::make_shared<Catalog>(ddl_count, ddl_count);
   catalog->replace_versions({}, 10);
   for (const int64_t began_at : {5, 15}) {
-    Evidence evidence({catalog, began_at, {}, {}, source_of_body("table t", Language::sql), true, {}});
+    Evidence evidence({catalog, began_at, false, {}, {}, source_of_body("table t", Language::sql), true, {}});
     EXPECT_EQ(evidence.complete(), began_at == 5);
     EXPECT_FALSE(evidence.proves_read());
   }
+}
+
+TEST(PoolEvidence, versions_that_lack_ddl_prove_nothing) {
+  std::atomic<uint64_t> ddl_count{0};
+  const auto catalog = std::make_shared<Catalog>(ddl_count, ddl_count);
+  catalog->replace_versions({}, 10);
+  EXPECT_TRUE(catalog->has_seen_code_ddl());
+  ++ddl_count;
+  EXPECT_FALSE(catalog->has_seen_code_ddl());
+  const Evidence evidence({catalog, 15, true, {}, {}, source_of_body("table t", Language::sql), true, {}});
+  EXPECT_TRUE(evidence.complete());
+  EXPECT_FALSE(evidence.proves_read());
 }
 
 }  // namespace

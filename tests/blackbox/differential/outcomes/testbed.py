@@ -63,7 +63,7 @@ class Lane:
             self.administrator.sql(schema.DEFINITIONS[case.changing][case.states[phase]])
 
     def show_definitions(self, port):
-        """The pooler cannot notice an object that is created and dropped between two of its catalog queries. DDL causes such a query."""
+        """The pooler cannot notice an object that is created and dropped between two of its catalog queries. DDL through it tells it of the change."""
         with wire.Wire(port, schema.ROLE, self.database, seconds=SECONDS) as connection:
             connection.sql("alter role current_user reset work_mem")
 
