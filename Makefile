@@ -48,10 +48,10 @@ RUN_SUITES = tools/setup test && . tools/environment && JOBS=$(JOBS) "$$PGDBA_PY
 test: ## Unit tests, the simulator, and the main features on real PostgreSQL and etcd; needs no root, Docker or network
 	@$(RUN_SUITES) quick
 
-test-full: ## What CI runs: the target test and the suites below, together
+test-full: ## What CI runs: the target test and the suites below except test-sanitize, together
 	@$(RUN_SUITES) full
 
-test-sim: ## More simulator seeds, also through poolers
+test-sim: ## Simulator seeds through poolers and with transaction recovery
 	@$(RUN_SUITES) sim
 
 test-faults: ## Clusters under crashes, freezes, full disks and operator errors

@@ -1,4 +1,4 @@
-# The suites of `make test-full`, one job each.
+# The suites of `make test-full` and `make test-sanitize`, one job each.
 name: Tests
 
 on:

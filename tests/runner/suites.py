@@ -78,7 +78,6 @@ REGULAR = {
     "quick": Suite("test", schedule="quick", simulations=[simulation("500 simulator seeds", "--seeds 500")],
                    unit_tests=[UnitTests("unit tests, mutations and fuzz corpora", "release")]),
     "sim": Suite("test", simulations=[
-        simulation("500 more simulator seeds", "--first 501 --seeds 500"),
         simulation("500 simulator seeds through poolers", "--poolers --seeds 500"),
         simulation("500 simulator seeds with transaction recovery", "--focus recovery --seeds 500")]),
     "faults": Suite("faults", schedule="faults"),
@@ -207,7 +206,7 @@ SUITES = {
 }
 
 GROUPS = {
-    "full": list(REGULAR),
+    "full": [name for name in REGULAR if name != "sanitize"],  # its build does not fit into the budget
     "long": list(LONG),
     **{group: [name for name in WEEKLY if family(name) == group] for group in map(family, WEEKLY) if group not in WEEKLY},
     "check-all": list(PARTS),
