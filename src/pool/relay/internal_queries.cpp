@@ -41,7 +41,7 @@ void InternalQueries::finished(Server& server) {
     case InternalQuery::parameters:
       return server.session.settings.query_answered() && !held(*server.pool) ? client->resume()
                                                                              : assignment.requeue(*client);
-    case InternalQuery::handover: server.session.reset.query_answered(); return assignment.requeue(*client);
+    case InternalQuery::handover: return assignment.reset_answered(server);
     case InternalQuery::verify: return use<ServerVerifier>().verify_answered(server);
     case InternalQuery::identify: return use<ServerVerifier>().verify(server);
     case InternalQuery::connect_query: return use<ServerVerifier>().connect_query_done(server);

@@ -126,6 +126,20 @@ void Assignment::link(Server& server, Client& client) {
     if (session.reset.changes_constants()) server.statements.invalidate();
     return session.reset.send_query();
   }
+  finish_link(server, client);
+}
+
+// The client keeps this server. From the queue it could get another one, which would need a reset again.
+void Assignment::reset_answered(Server& server) {
+  Client& client = *server.client;
+  server.session.reset.query_answered();
+  if (!may_assign(*server.pool) || server.close_when_free) return requeue(client);
+  finish_link(server, client);
+  if (server.internal_query == InternalQuery::none) client.resume();
+}
+
+void Assignment::finish_link(Server& server, Client& client) {
+  ServerSession& session = server.session;
   if (client.greeting.unchecked && server.start) [[unlikely]] return use<LoginChecks>().check_before_first_statement(server);
   if (server.parameters != client.parameters && settings_.rules.own_parameters && session.settings.apply(session.reset.due())) return;
   client.greeting.unproved = false;

@@ -27,6 +27,7 @@ class Assignment : Component<Admission, CommitConfirmer, Connector, LoginChecks,
   // Returns a client to the head of the queue, because its server can no longer be used. None of its requests has been
   // sent.
   void requeue(Client& client);
+  void reset_answered(Server& server);  // its client has waited for that
   void take_from_client(Server& server);
   // Takes a server with no outstanding response from its client, and recycles it.
   void release(Server& server);
@@ -45,6 +46,7 @@ class Assignment : Component<Admission, CommitConfirmer, Connector, LoginChecks,
   bool polls_catalog(Server& server);
   bool assign(Pool& pool, Client& client);
   void link(Server& server, Client& client);
+  void finish_link(Server& server, Client& client);
 };
 
 }  // namespace pgdba::pool

@@ -27,7 +27,7 @@ class SessionReset : SessionPart {
     if (!due_ && state_.plans() != 0 && changes_constants()) state_.mix_plans();
   }
   [[nodiscard]] bool due() const { return due_; }
-  // Before the client's first request. True: it has to wait for send_query(), and is then assigned again.
+  // Before the client's first request. True: it has to wait for send_query().
   bool needs_query() {
     if (state_.plans() == 0) state_.set_plans(parser_hash());
     return due_ && is_likely_to_fail();

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness.pooler import poolers_with_one_connection, running_postgres
+from harness.pooler import console, poolers_with_one_connection, running_postgres
 from harness.upgrades import programs
 from harness.waiting import wait_until
 from harness.wire import SYNC, Failed, Wire, bind, execute, fields_of, parse, query
@@ -237,3 +237,19 @@ def test_a_write_that_postgresql_18_does_not_commit_is_not_acknowledged():
                 acknowledged = False
                 assert failure.sqlstate == "0A000"
             assert b.value("select count(*) from items") == str(int(acknowledged))
+
+
+def test_a_client_that_waits_for_a_reset_keeps_that_server_with_round_robin(pooler):
+    """With temp_buffers, the reset is not sent together with the request."""
+    def assignments():
+        return sum(int(row["total_server_assignment_count"]) for row in console(made, "show stats"))
+
+    made = pooler(default_pool_size=2, server_round_robin=1, admin_users="admin")
+    with two(made) as (a, b), Wire(made.port, "joe", "test", seconds=10) as waiting:
+        for statement in ("begin", "commit"):
+            a.sql(statement)
+            b.sql(statement)
+        waiting.sql("set temp_buffers = '2MB'")
+        before = assignments()
+        assert [waiting.value("show temp_buffers") for _ in range(4)] == ["2MB"] * 4
+        assert assignments() - before == 4
