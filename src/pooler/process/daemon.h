@@ -2,6 +2,7 @@
 // systemd. Each function does one of these and says why it cannot.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <string_view>
 
