@@ -148,7 +148,7 @@ def long_schedule(name: str) -> Suite:
     commits = LONG_RELEASE_BUILDS.get(name) or LONG_RELEASE_BUILDS.get(family(name), [])
     builds = [Command(f"the program of {commit}", "tools/build-release", commit) for commit in commits]
     if family(name) == "long-dist":
-        builds.append(Command("the portable packages", "tools/dist"))
+        builds.append(Command("the portable packages", "make", "dist"))
     names = {name, family(name)}
     return Suite("all", LONG_OBSTACLES.get(family(name), lambda: None), builds, schedule=name, on_disk=True, runs_manual=family(name) in LONG_WITH_MANUAL,
                  random=not names.isdisjoint(LONG_RANDOM), shares_machine=names.isdisjoint(LONG_ALONE))
