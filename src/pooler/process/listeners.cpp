@@ -94,8 +94,9 @@ Result<void> Listeners::open(const conf::PoolerSettings& settings, std::vector<s
     if (sockets_.empty()) return fail(Errc::unavailable, "none of the descriptors in LISTEN_FDS is a listening socket");
     return {};
   }
-  if (auto opened = open_tcp(settings, warnings); !opened) return opened;
+  // TCP comes last, because scripts take an open port for a pooler that is ready.
   if (auto opened = open_unix(settings); !opened) return opened;
+  if (auto opened = open_tcp(settings, warnings); !opened) return opened;
   if (sockets_.empty()) return fail(Errc::invalid, "nothing to listen on: listen_addr and unix_socket_dir are both empty");
   return {};
 }
