@@ -42,8 +42,7 @@ class DigestedCore : public RealCore {
       if (const auto* txn = std::get_if<ha::Txn>(&action.body)) add(*txn);
     }
     digest_.add(decision.state);
-    for (const std::string& warning : decision.warnings) digest_.add(warning);
-    for (const std::string& problem : decision.problems) digest_.add(problem);
+    for (const model::Condition& condition : decision.conditions) digest_.add(condition.text);
     digest_.add_numbers(ticks(decision.wake_at), decision.observe_every.count(), decision.situation);
     const ha::Core::Status now = status(view.now);
     digest_.add_numbers(now.leader, ticks(now.deadline), ticks(now.supported_until), now.term, now.frozen,

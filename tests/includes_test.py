@@ -22,7 +22,7 @@ MAY = {
     "net": "os base",
     "dcs": "net os wire model base",
     "pg": "net os wire model base",
-    "agent": "ha guardian dcs pg conf net os wire model base",
+    "agent": "ha guardian doctor dcs pg conf net os wire model base",
     "pooler": "pool dcs conf net os wire model base",
     "backup": "pg net os wire model base",
     "upgrade": "backup pg net os wire model base",

@@ -184,3 +184,18 @@ groups:
         annotations:
           summary: "No PostgreSQL metrics are being collected from {{ $labels.member }} in {{ $labels.cluster }}"
           runbook_url: docs/troubleshooting.md#dashboards-have-gaps
+      - alert: PgdbaPaused
+        expr: max by (cluster) (pgdba_condition{code="paused"})
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }} has had no automatic failover for an hour, because it is paused"
+          runbook_url: docs/troubleshooting.md#a-pause-was-not-ended
+      # Every problem and warning of `pgdba status`, except those that a rule above covers.
+      - alert: PgdbaProblem
+        expr: max by (cluster, code) (pgdba_condition{severity!="note", code!~"no_leader|leader_not_responding|leader_not_queried|leader_not_primary|standby_leader_down|standby_leader_no_wal|multiple_primaries|member_down|not_streaming|commits_waiting|commits_delayed|no_sync_standby|replica_stalled|replica_lagging|site_superseded|other_site_promoted|site_unreachable|site_not_streaming|slot_lost|slot_retains_wal|archiving_fails|wal_not_archived|backup_old|backup_damaged|disk_low|certificate_expiring|certificate_almost_expired|etcd_member_down|pooler_down|other_pooler_down"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }} reports {{ $labels.code }}; pgdba status shows the details"
+          runbook_url: docs/troubleshooting.md#codes

@@ -6,7 +6,6 @@
 #include <set>
 #include <utility>
 
-#include "agent/surroundings.h"
 #include "ha/waits.h"
 #include "net/log.h"
 #include "pg/sql/stalled_standbys.h"
@@ -56,9 +55,9 @@ Task<void> AccessMonitor::run(std::function<Task<void>()> before_check) {
     const Duration interval = logins_.has_failure() ? kCatalogInterval : kLoginInterval;
     const bool overdue = loop_.now() >= logins_tested_at_ + interval;
     co_await check(std::exchange(logins_due_, false) || overdue);
-    std::vector<std::string> current = problems();
-    for (const std::string& problem : current) {
-      if (std::ranges::find(logged_, problem) == logged_.end()) log::error(kAccessLog, "{}", problem);
+    model::Conditions current = problems();
+    for (const model::Condition& problem : current) {
+      if (std::ranges::find(logged_, problem) == logged_.end()) log::error(kAccessLog, "{}", problem.text);
     }
     logged_ = std::move(current);
     checked_.notify();
@@ -109,15 +108,19 @@ Task<bool> AccessMonitor::inspect_catalogs() {
   co_await repair(*facts);
   if (node_.believes_leader() && !facts->in_recovery && !node_.dynamic().pause) {
     const auto updated = co_await rotation_.update_roles(db_);
-    if (!updated) catalog_problems_.push_back("could not set the rotated passwords: " + updated.error().text);
+    if (!updated)
+      catalog_problems_.push_back(
+          model::condition("role_repair_failed", "could not set the rotated passwords: " + updated.error().text));
   }
   if (facts->slots_exhausted)
-    catalog_problems_.push_back(fmt::format("PostgreSQL refuses new connections because {}", kConnectionLimitAdvice));
+    catalog_problems_.push_back(model::condition(
+        "connection_limit", fmt::format("PostgreSQL refuses new connections because {}", kConnectionLimitAdvice)));
   if (facts->database_limit_reached && !facts->in_recovery) {
-    catalog_problems_.push_back(
+    catalog_problems_.push_back(model::condition(
+        "connection_limit",
         fmt::format("database {} has reached its connection limit, which blocks pg_rewind and the pooler's password "
                     "lookups: ALTER DATABASE {} CONNECTION LIMIT -1",
-                    server.settings().database, net::quote_identifier(server.settings().database)));
+                    server.settings().database, net::quote_identifier(server.settings().database))));
   }
   if (!facts->in_configured_database) db_.close();
   if (rotation_.state().in_progress()) {  // either password may be the stored one
@@ -136,7 +139,7 @@ Task<void> AccessMonitor::repair(const pg::AccessFacts& facts) {
   // The roles of a new cluster are about to be created, which needs the database.
   if (local_.reading().users_missing && facts.database_exists && facts.database_accepts_connections) repairs.clear();
   std::map<std::string, BootTime> faults;
-  std::vector<std::string> remaining;
+  model::Conditions remaining;
   for (const pg::Repair& wanted : repairs) {
     const BootTime since = faults_since_.try_emplace(wanted.statement, loop_.now()).first->second;
     faults[wanted.statement] = since;
@@ -145,8 +148,9 @@ Task<void> AccessMonitor::repair(const pg::AccessFacts& facts) {
     if (!node_.dynamic().pause) done = co_await pg::run_repair(loop_, db_, wanted, loop_.after(kRepairTimeout));
     if (!done) {
       if (!wanted.routine)
-        remaining.push_back(
-            fmt::format("{}, and pgdba could not run {}: {}", wanted.fault, wanted.statement, done.error().text));
+        remaining.push_back(model::condition(
+            "role_repair_failed",
+            fmt::format("{}, and pgdba could not run {}: {}", wanted.fault, wanted.statement, done.error().text)));
       continue;
     }
     faults.erase(wanted.statement);
@@ -175,7 +179,8 @@ void AccessMonitor::restore_peer_login() {
 Task<void> AccessMonitor::ask_candidate(std::string name, std::string api_url) {
   const auto status = co_await node_.ask(std::move(api_url), loop_.after(kSwitchoverCheckTimeout));
   if (!status || !status->pgdba) co_return;
-  if (mentions_full_disk(status->pgdba->problems)) obstacles_.try_emplace(name, "its disk is full; see pgdba doctor");
+  if (model::has(status->pgdba->conditions, "disk_full"))
+    obstacles_.try_emplace(name, "its disk is full; see pgdba doctor");
   if (status->pgdba->agent_login == false)
     obstacles_.try_emplace(name, "its PostgreSQL refuses its agent; see pgdba cluster status");
 }
@@ -251,30 +256,25 @@ Task<void> AccessMonitor::check_candidate_streams() {
   }
 }
 
-std::vector<std::string> AccessMonitor::problems() const {
-  std::vector<std::string> out = logins_.problems();
-  out.insert(out.end(), catalog_problems_.begin(), catalog_problems_.end());
-  if (!catalog_refusal_.empty()) out.push_back(catalog_refusal_);
+model::Conditions AccessMonitor::problems() const {
+  model::Conditions out = logins_.problems();
+  out.append_range(catalog_problems_);
+  if (!catalog_refusal_.empty()) out.push_back(model::condition("login_refused", catalog_refusal_));
   return out;
 }
 
 void AccessMonitor::add_to(wire::PgdbaStatus& status) const {
-  for (std::string& problem : problems()) status.problems.push_back(std::move(problem));
+  model::Conditions& out = status.conditions;
+  out.append_range(problems());
   status.agent_login = logins_.agent_refusal().empty() && catalog_refusal_.empty();
-  if (!local_.settings().use_peer) {
-    status.warnings.push_back(
-        fmt::format("peer authentication failed, so the agent depends on the superuser's password: correct {}, then "
-                    "restart the agent",
-                    local_.settings().layout.ident_conf()));
-  }
+  if (!local_.settings().use_peer)
+    out.push_back(model::condition("peer_login_failed", local_.settings().layout.ident_conf()));
   if (node_.believes_leader()) {
-    for (std::string& warning : logins_.warnings()) status.warnings.push_back(std::move(warning));
+    out.append_range(logins_.warnings());
     if (rotation_.state().in_progress())
-      status.warnings.push_back(
-          "a password rotation is unfinished; if it was interrupted: pgdba cluster rotate-passwords --name " +
-          local_.settings().cluster_name);
+      out.push_back(model::condition("rotation_unfinished", local_.settings().cluster_name));
   }
-  for (const auto& [text, at] : repaired_at_) status.warnings.push_back(text);
+  for (const auto& [text, at] : repaired_at_) out.push_back(model::condition("role_repaired", text));
   // The core only knows that the leader has not answered yet.
   const model::ClusterView* cluster = node_.cluster();
   const auto& answers = local_.reading().answers;

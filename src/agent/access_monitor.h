@@ -44,7 +44,7 @@ class AccessMonitor {
   Task<void> check_candidate_streams();
   Task<void> ask_candidate(std::string name, std::string api_url);
   void restore_peer_login();
-  [[nodiscard]] std::vector<std::string> problems() const;
+  [[nodiscard]] model::Conditions problems() const;
 
   net::Loop& loop_;
   rest::Node& node_;
@@ -62,11 +62,11 @@ class AccessMonitor {
   BootTime logins_tested_at_{};  // when the last completed test began
   int peer_failures_ = 0;
   std::string catalog_refusal_;  // why the catalogs cannot be read
-  std::vector<std::string> catalog_problems_;
+  model::Conditions catalog_problems_;
   std::map<std::string, BootTime> faults_since_;  // by the statement that repairs the fault
   std::map<std::string, BootTime> repaired_at_;   // by the warning that reports the repair
   std::map<std::string, std::string> obstacles_;
-  std::vector<std::string> logged_;
+  model::Conditions logged_;
 };
 
 }  // namespace pgdba::agent

@@ -117,9 +117,9 @@ bool ActionLog::worth_saying(const std::string& line, BootTime now, int& again) 
 }
 
 // Those that `status` shows as well: each when it comes up, without the numbers in it that go on changing.
-void ActionLog::warn(const std::vector<std::string>& warnings, BootTime now) {
+void ActionLog::warn(const model::Conditions& conditions, BootTime now) {
   std::set<std::string> shown;
-  for (const std::string& warning : warnings) {
+  for (const std::string& warning : model::texts_of(conditions, model::Severity::warning, model::Severity::warning)) {
     std::string same = "warning: " + warning;
     std::erase_if(same, [](char c) { return c >= '0' && c <= '9'; });
     int again = 0;
@@ -130,7 +130,7 @@ void ActionLog::warn(const std::vector<std::string>& warnings, BootTime now) {
 }
 
 void ActionLog::decided(const ha::Decision& decision, BootTime now) {
-  warn(decision.warnings, now);
+  warn(decision.conditions, now);
   if (!decision.state.empty() && decision.state != state_) {
     state_ = decision.state;
     // It may go to and fro between two of them, while what it waits for does not come.

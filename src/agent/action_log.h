@@ -32,7 +32,7 @@ class ActionLog {
   // True: say it now; `again` is how often it was kept back since.
   bool worth_saying(const std::string& line, BootTime now, int& again);
 
-  void warn(const std::vector<std::string>& warnings, BootTime now);
+  void warn(const model::Conditions& conditions, BootTime now);
 
   std::string state_;
   std::set<std::string> warnings_;  // that the last decision had

@@ -76,8 +76,9 @@ Agent::Agent(Parts parts)
       settings_check_(loop_, *this, local_, client_access_),
       outage_(loop_, local_),
       site_link_(loop_, *this, local_, parts.settings_file, {[this] { wake_.notify(); }, [this] { if (load_passwords()) render_files(); }}),
+      health_(loop_, *this, parts.settings_file),
       api_(loop_, *this, client_access_.api_access()),
-      site_(loop_, *this, api_, film_, [this] { return local_.server().local_target("pgdba_page"); }) {
+      site_(loop_, *this, api_, health_, film_, [this] { return local_.server().local_target("pgdba_page"); }) {
   local_.before_fast_stop = [this] { return hooks_.before_stop(); };
   hands_.on_exit = [this](int code) { exit_code_ = code; };
   hands_.on_answer = [this](const ha::Answer& answer) {
@@ -128,12 +129,14 @@ Task<int> Agent::run() {
     co_return 1;
   }
   net::Job fresh = loop_.start(watch_.stay_fresh(), "etcd freshness");
+  net::Job monitoring = loop_.start(health_.run(), "cluster health");
   if (upgrade_.suspended()) {
     co_await upgrade_.run();
     server_->close();
   } else {
     co_await run_core();
   }
+  co_await monitoring.stop();
   co_await fresh.stop();
   co_await watching.stop();
   local_.leave_failed_bootstrap();
@@ -275,7 +278,8 @@ void Agent::note_cluster() {
     std::string text = wire::format_json_value(film_.to_json(), JsonStyle::compact) + "\n";
     loop_.spawn(ui::save_film(loop_, ui::film_path(local_.settings().layout), std::move(text)), "film");
   }
-  site_.note_members(*view);
+  health_.note_members(*view);
+  site_.close_unused_connection();
   dynamic_.take(*view);
   site_link_.configure(dynamic_.json());
   if (dynamic_.json() != merged_.json && merge_dynamic_settings()) distribute_settings();
@@ -394,8 +398,7 @@ void Agent::step() {
   log_.decided(decision, view.now);
   outage_.note(view.completed, decision.actions);
   steps_.next_at = decision.wake_at;
-  steps_.warnings = decision.warnings;
-  steps_.problems = decision.problems;
+  steps_.conditions = decision.conditions;
   if (planned_) steps_.next_at = std::min(steps_.next_at, loop_.after(500ms));
   local_.observe_every(decision.observe_every);
   lanes_.submit(std::move(decision.actions));

@@ -14,12 +14,14 @@
 #include <vector>
 
 #include "agent/access_monitor.h"
+#include "agent/action_check_api.h"
 #include "agent/action_log.h"
 #include "agent/backups.h"
 #include "agent/dynamic.h"
 #include "agent/failsafe_api.h"
 #include "agent/flow_monitor.h"
 #include "agent/hands.h"
+#include "agent/health_monitor.h"
 #include "agent/hooks/hooks.h"
 #include "agent/lanes.h"
 #include "agent/leader_tally.h"
@@ -109,7 +111,7 @@ class Agent final : public rest::Node {
   void follow_plan();
   void publish_drain_tag(bool draining);
   void note_cluster();
-  [[nodiscard]] std::vector<std::string> warnings() const;
+  [[nodiscard]] model::Conditions conditions() const;
   void render_files();
   bool merge_dynamic_settings();  // into settings_; true: they changed
   void distribute_settings();     // after each change of settings_, by a reload or by the dynamic configuration
@@ -161,6 +163,8 @@ class Agent final : public rest::Node {
   StrictMode strict_mode_{loop_, *this, store_};
   SiteLink site_link_;
   SiteApi site_api_{loop_, *this, local_, site_link_, store_, prefix_};
+  HealthMonitor health_;
+  ActionCheckApi action_check_{loop_, *this, health_, [this] { return local_.server().local_target("pgdba_check"); }};
   rest::Api api_;
   ui::Film film_;
   ui::Site site_;
@@ -169,8 +173,7 @@ class Agent final : public rest::Node {
 
   struct Steps {
     BootTime next_at{};
-    std::vector<std::string> warnings;  // of the last decision
-    std::vector<std::string> problems;
+    model::Conditions conditions;  // of the last decision
     BootTime burst_since{};
     int burst = 0;
   } steps_;

@@ -9,6 +9,7 @@
 #include "agent/rest/access.h"
 #include "agent/status.h"
 #include "net/log.h"
+#include "wire/backup_plan.h"
 #include "wire/cluster_json.h"
 
 namespace pgdba::agent {
@@ -32,13 +33,10 @@ wire::NodeStatus Agent::status() const {
   in.scope = settings_.scope;
   in.name = settings_.name;
   in.tags = settings_.tags;
-  in.warnings = warnings();
-  in.problems = steps_.problems;
-  for (std::string& problem : full_disk_problems(tally_.surroundings)) in.problems.push_back(std::move(problem));
+  in.conditions = conditions();
   in.situation = log_.state();
   in.config_revision = config_shown_;
   const wire::JsonValue backups = backups_.standing();
-  for (std::string& warning : backups_.warnings()) in.warnings.push_back(std::move(warning));
   wire::NodeStatus out = make_status(in);
   if (out.state == model::PgState::initdb && settings_.bootstrap.custom) {
     const bool recovering = local_.progress().step == pg::kBootstrapRecoveryStep;
@@ -47,6 +45,10 @@ wire::NodeStatus Agent::status() const {
   outage_.describe(in.local_action, *out.pgdba);
   settings_check_.describe(*out.pgdba);
   out.pgdba->flow = flow_.flow();
+  out.pgdba->disks = tally_.surroundings.disks;
+  const net::TlsEnds tls = server_ ? server_->tls_ends() : net::TlsEnds();
+  out.pgdba->certificate_end = tls.certificate.transform(wire::epoch_seconds);
+  out.pgdba->authority_end = tls.authority.transform(wire::epoch_seconds);
   if (out.pgdba && !backups.is_null()) out.pgdba->backup = wire::format_json_value(backups, JsonStyle::compact);
   if (out.pgdba) access_.add_to(*out.pgdba);
   site_link_.describe(*out.pgdba);
@@ -59,28 +61,25 @@ wire::NodeStatus Agent::status() const {
   return out;
 }
 
-std::vector<std::string> Agent::warnings() const {
-  std::vector<std::string> out = steps_.warnings;
-  hooks_.add_warnings(out);
+model::Conditions Agent::conditions() const {
+  using model::condition;
+  model::Conditions out = steps_.conditions;
+  out.append_range(full_disk_problems(tally_.surroundings));
+  out.append_range(hooks_.warnings());
   const pg::Archiver::Standing& archive = local_.unarchived();
-  if (archive.waiting > 0 && !archive.problem.empty()) {
-    out.push_back(fmt::format("{} WAL files written while it was the primary are not archived yet: {}", archive.waiting,
-                              archive.problem));
-  }
-  if (const auto& answers = local_.reading().answers; answers && !answers->not_archived.empty()) {
-    out.push_back(fmt::format("archive_command fails for {}, so no later WAL is archived: see pgdba logs {}",
-                              answers->not_archived, settings_.name));
-  }
-  if (const auto& answers = local_.reading().answers; answers && answers->replay_paused && !answers->outgrown)
-    out.emplace_back("WAL replay is paused; to resume it, run SELECT pg_wal_replay_resume() on this member");
+  if (archive.waiting > 0 && !archive.problem.empty())
+    out.push_back(condition("wal_not_archived", std::to_string(archive.waiting), archive.problem));
+  const auto& answers = local_.reading().answers;
+  if (answers && !answers->not_archived.empty())
+    out.push_back(condition("archiving_fails", answers->not_archived, settings_.name));
+  if (answers && answers->replay_paused && !answers->outgrown) out.push_back(condition("replay_paused"));
   // Each member sees the same etcd and configuration: the leader speaks for all.
   if (core_->status(loop_.now()).leader || watch_.view() == nullptr || !watch_.view()->leader) {
-    out.insert(out.end(), dynamic_.refused().begin(), dynamic_.refused().end());
-    out.insert(out.end(), dynamic_.access_problems().begin(), dynamic_.access_problems().end());
-    const dcs::Findings& etcd = store_.findings();
-    out.insert(out.end(), etcd.problems.begin(), etcd.problems.end());
-    out.insert(out.end(), etcd.notes.begin(), etcd.notes.end());
+    out.append_range(dynamic_.refused());
+    for (const std::string& problem : dynamic_.access_problems()) out.push_back(condition("setting_rejected", problem));
+    out.append_range(store_.findings());
   }
+  out.append_range(backups_.warnings());
   return out;
 }
 
@@ -126,6 +125,7 @@ std::vector<wire::OwnMetric> Agent::metrics() const {
   }
   std::vector<wire::OwnMetric> out = own_metrics(figures);
   for (wire::OwnMetric& metric : flow_.metrics()) out.push_back(std::move(metric));
+  out.append_range(health_.metrics());
   return site_link_.with_metrics(std::move(out));
 }
 

@@ -212,7 +212,7 @@ Task<net::Response> Agent::answer_reload(const net::Request& request, const net:
                     std::back_inserter(warnings));
   std::ranges::copy(merged_.problems, std::back_inserter(warnings));
   std::ranges::copy(dynamic_.warnings(), std::back_inserter(warnings));
-  hooks_.add_warnings(warnings);
+  for (const model::Condition& warning : hooks_.warnings()) warnings.push_back(warning.text);
   std::ranges::copy(local_.file_warnings(), std::back_inserter(warnings));
   body.set("message", "reloaded").set("postgres", *reloaded);
   body.set("warnings", wire::JsonValue::List(warnings.begin(), warnings.end()));

@@ -50,6 +50,7 @@ Task<Result<void>> Agent::serve() {
     if (ClientAccess::takes(request)) return client_access_.answer(request, peer);
     if (RotationFollower::takes(request)) return access_.rotation().answer(request, peer);
     if (SettingsCheck::takes(request)) return settings_check_.answer(request, peer);
+    if (ActionCheckApi::takes(request)) return action_check_.answer(request, peer);
     return ui::Site::takes(request) ? site_.answer(request, peer) : api_.answer(request, peer);
   };
   net::HttpServerOptions options = server_options();

@@ -357,20 +357,26 @@ JsonValue Backups::standing() const {
   return out;
 }
 
-std::vector<std::string> Backups::warnings() const {
+model::Conditions Backups::warnings() const {
   if (!plan_ || !plan_->enabled) return {};
+  using model::condition;
   const JsonValue figures = standing();
-  std::vector<std::string> out = {figures.text("problem"), damage_warning(figures)};
+  model::Conditions out = {condition("backup_failed", figures.text("problem")),
+                           condition("backup_damaged", damage_warning(figures))};
+  if (queue_.looked_at > queue_.next_wal_since + kStuck) out.front().fields["file"] = queue_.next_wal;
   for (const Notice* notice : {&discarded_, &overridden_}) {
-    if (loop_.now() < notice->until) out.push_back(notice->text);
+    if (loop_.now() < notice->until) out.push_back(condition("backup_settings", notice->text));
   }
   if (node_.believes_leader()) {
-    for (const std::string& warning : ignored_settings_) out.push_back(warning + ": pgdba backup enable resets it");
+    for (const std::string& warning : ignored_settings_)
+      out.push_back(condition("backup_settings", warning + ": pgdba backup enable resets it"));
   }
   for (const std::string& name :
-       wire::conflicting_archive_settings(node_.settings().postgresql.parameters, plan_->stanza))
-    out.push_back(name + " in this member's configuration file has no effect while backups are enabled");
-  std::erase(out, "");
+       wire::conflicting_archive_settings(node_.settings().postgresql.parameters, plan_->stanza)) {
+    out.push_back(condition("backup_settings",
+                            name + " in this member's configuration file has no effect while backups are enabled"));
+  }
+  std::erase_if(out, [](const model::Condition& each) { return each.text.empty(); });
   return out;
 }
 

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "agent/backup_jobs.h"
+#include "model/condition.h"
 #include "net/http_server.h"
 #include "wire/backup_plan.h"
 
@@ -33,7 +34,7 @@ class Backups {
   // `pgdba.backup` of GET /patroni; null without backups, and on a replica that has no problem with them.
   [[nodiscard]] wire::JsonValue standing() const;
   // The problem of standing(), and others that can exist at the same time.
-  [[nodiscard]] std::vector<std::string> warnings() const;
+  [[nodiscard]] model::Conditions warnings() const;
 
  private:
   // A job that the agent starts by itself.

@@ -71,11 +71,11 @@ pg::FileInputs file_inputs(const conf::AgentSettings& local, const model::Dynami
   return inputs;
 }
 
-Task<Result<std::vector<std::string>>> remove_invalid_parameters(net::Loop& loop, const LocalPg& local, pg::FileInputs& inputs, BootTime deadline) {
+Task<Result<model::Conditions>> remove_invalid_parameters(net::Loop& loop, const LocalPg& local, pg::FileInputs& inputs, BootTime deadline) {
   using Parameters = std::map<std::string, std::string>;
   std::vector<std::pair<Parameters*, Parameters*>> groups = {{&inputs.parameters, &inputs.recovery}};
   for (auto& role : inputs.roles) groups.emplace_back(&role.second.parameters, &role.second.recovery);
-  std::vector<std::string> messages;
+  model::Conditions messages;
   for (const auto& group : groups) {
     Parameters all = *group.first;
     all.insert(group.second->begin(), group.second->end());
@@ -85,7 +85,8 @@ Task<Result<std::vector<std::string>>> remove_invalid_parameters(net::Loop& loop
     std::erase_if(*group.first, invalid);
     std::erase_if(*group.second, invalid);
     for (const std::string& message : checked->warnings) {
-      if (std::ranges::count(messages, message) == 0) messages.push_back(message);
+      const auto rejected = model::condition("setting_rejected", message).with("setting", checked->names[message]);
+      if (std::ranges::count(messages, rejected) == 0) messages.push_back(rejected);
     }
   }
   co_return messages;
@@ -259,7 +260,7 @@ Task<std::optional<bool>> Dynamic::compute_inputs() {
     }
     refused_ = *checked;
   }
-  warnings.insert(warnings.end(), refused_.begin(), refused_.end());
+  for (const model::Condition& rejected : refused_) warnings.push_back(rejected.text);
   for (const std::string& warning : warnings) {
     if (std::find(warned_.begin(), warned_.end(), warning) == warned_.end()) log::warning(kConfigLog, "{}", warning);
   }

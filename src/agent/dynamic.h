@@ -17,6 +17,7 @@
 #include "conf/agent_settings.h"
 #include "conf/dynamic_postgresql.h"
 #include "model/cluster.h"
+#include "model/condition.h"
 #include "model/config.h"
 #include "net/loop.h"
 
@@ -49,8 +50,8 @@ class Dynamic {
   // The number of calls of reload(), and the number of those whose parameters the files get.
   [[nodiscard]] uint64_t reloads() const { return reloads_; }
   [[nodiscard]] uint64_t computed_reloads() const { return computed_reloads_; }
-  // A sentence for each parameter that PostgreSQL does not take.
-  [[nodiscard]] const std::vector<std::string>& refused() const { return refused_; }
+  // One for each parameter that PostgreSQL does not take.
+  [[nodiscard]] const model::Conditions& refused() const { return refused_; }
   // A message for each access rule that cannot be applied.
   [[nodiscard]] const std::vector<std::string>& access_problems() const { return access_problems_; }
   // Both of these, and a message for each value that the agent omits or replaces.
@@ -84,7 +85,8 @@ class Dynamic {
   bool relays_feedback_ = false;  // for the logical slots of a member that streams through this one
   std::string adjusted_;     // the timings that the log has told of
   std::optional<pg::FileInputs> inputs_before_check_;
-  std::vector<std::string> warned_, refused_, ineffective_, access_problems_;
+  model::Conditions refused_;
+  std::vector<std::string> warned_, ineffective_, access_problems_;
   std::pair<model::Revision, bool> examined_{};  // the revision and patroni_members_ behind ineffective_
 };
 
@@ -92,7 +94,7 @@ class Dynamic {
 conf::MergedSettings with_dynamic_settings(const conf::AgentSettings& settings, const std::string& json);
 
 // Removes the parameters that the postgres program rejects, in all roles, and returns a message for each.
-Task<Result<std::vector<std::string>>> remove_invalid_parameters(net::Loop& loop, const LocalPg& local, pg::FileInputs& inputs, BootTime deadline);
+Task<Result<model::Conditions>> remove_invalid_parameters(net::Loop& loop, const LocalPg& local, pg::FileInputs& inputs, BootTime deadline);
 
 // The whole of pg::FileInputs but the check by the postgres program.
 pg::FileInputs file_inputs(const conf::AgentSettings& local, const model::DynamicConfig& dynamic, int version, std::vector<std::string>& warnings);

@@ -69,6 +69,21 @@ void FlowMonitor::note_receiver(const model::LocalPg& pg, const model::ClusterVi
   const bool requests_wal =
       answers.receiver_pid != 0 || answers.starved || (receiver_.running() && position == receiver_.position());
   report_stall(self_, receiver_.note(position, !source_.empty() && requests_wal && available > position, read_at_));
+  note_replay(answers, std::max(available, position));
+}
+
+// The time of the last replayed commit would include the idle period before the next one.
+void FlowMonitor::note_replay(const model::PgAnswers& answers, Lsn available) {
+  constexpr size_t kMostPositions = 4096;
+  const bool first = !std::exchange(replay_measured_, true);
+  unreplayed_.try_emplace(available, first ? std::nullopt : std::optional(read_at_));
+  unreplayed_.erase(unreplayed_.begin(), unreplayed_.upper_bound(answers.replay_lsn));
+  if (unreplayed_.size() > kMostPositions) {  // a long delay is measured more coarsely
+    bool drop = true;
+    std::erase_if(unreplayed_, [&](const auto&) { return drop = !drop; });
+  }
+  const auto since = unreplayed_.empty() ? read_at_ : unreplayed_.begin()->second;
+  if (flow_ && since) flow_->replay_lag_ms = to_ms(read_at_ - *since);
 }
 
 void FlowMonitor::note_senders(const model::PgAnswers& answers, const model::ClusterView& cluster) {

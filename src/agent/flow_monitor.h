@@ -46,6 +46,7 @@ class FlowMonitor {
   };
 
   void note_receiver(const model::LocalPg& pg, const model::ClusterView& cluster);
+  void note_replay(const model::PgAnswers& answers, Lsn available);
   void note_senders(const model::PgAnswers& answers, const model::ClusterView& cluster);
   void note_commits(const model::PgAnswers& answers);
   void note_sync_standbys(const model::LocalPg& pg, const model::ClusterView& cluster);
@@ -57,6 +58,9 @@ class FlowMonitor {
   std::tuple<uint64_t, bool, model::Term> epoch_;  // postmaster, role and term; positions compare only within one
   std::string source_;
   Standstill receiver_, disk_, no_sync_standby_;
+  // WAL positions that are not replayed yet, and when each became known. No time: before the first reading.
+  std::map<Lsn, std::optional<BootTime>> unreplayed_;
+  bool replay_measured_ = false;
   std::map<std::string, Standstill> senders_;
   std::map<std::string, BootTime> commits_;  // when each was first seen to wait
   std::vector<std::string> measured_;        // the members whose flush position the last reading showed

@@ -216,25 +216,34 @@ std::string LoginChecks::describe(const Test& test, const Failure& failure) cons
   return text;
 }
 
-std::vector<std::string> LoginChecks::problems() const {
-  std::vector<std::string> out;
+model::Conditions LoginChecks::problems() const {
+  model::Conditions out;
   for (const auto& [role, password] : passwords_) {
-    if (std::string problem = password_problem(role); !problem.empty()) out.push_back(std::move(problem));
+    const std::string problem = password_problem(role);
+    if (problem.empty()) continue;
+    const bool expired = password.expires_in_s.value_or(0) < 0;
+    out.push_back(
+        (expired ? model::condition("login_refused", problem) : model::condition("password_outdated", problem))
+            .with("role", role));
   }
   for (const auto& [test, failure] : failures_) {
     const bool blocked = test.first == RolePurpose::pooler && blocks_clients(local_.reading());
-    if (failure.count >= 2 && !blocked) out.push_back(describe(test, failure));
+    if (failure.count < 2 || blocked) continue;
+    const std::string text = describe(test, failure);
+    const bool password = server_message(failure.error).contains("password authentication failed");
+    out.push_back((password ? model::condition("password_outdated", text) : model::condition("login_refused", text))
+                      .with("role", role_for(test.first).login.user));
   }
   return out;
 }
 
-std::vector<std::string> LoginChecks::warnings() const {
-  std::vector<std::string> out;
+model::Conditions LoginChecks::warnings() const {
+  model::Conditions out;
   for (const auto& [role, password] : passwords_) {
     const int64_t left = password.expires_in_s.value_or(-1);
     if (left < 0 || left > kExpiryNoticeSeconds) continue;
-    out.push_back(fmt::format("the password of role {} expires in {}: {}", role,
-                              human_seconds(static_cast<double>(left)), extend_password(role)));
+    out.push_back(
+        model::condition("password_expiring", role, human_seconds(static_cast<double>(left)), extend_password(role)));
   }
   return out;
 }

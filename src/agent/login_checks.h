@@ -14,6 +14,7 @@
 #include "agent/local_pg.h"
 #include "agent/password_source.h"
 #include "agent/rest/node.h"
+#include "model/condition.h"
 #include "pg/sql/roles.h"
 
 namespace pgdba::agent {
@@ -35,8 +36,8 @@ class LoginChecks {
   Task<bool> login_times_out(std::string conn_url);
 
   [[nodiscard]] bool has_failure() const { return !failures_.empty(); }
-  [[nodiscard]] std::vector<std::string> problems() const;
-  [[nodiscard]] std::vector<std::string> warnings() const;
+  [[nodiscard]] model::Conditions problems() const;
+  [[nodiscard]] model::Conditions warnings() const;
   // Why the last replication login to `member` failed or the next one would; empty: no reason is known.
   [[nodiscard]] std::string replication_refusal(const std::string& member) const;
   [[nodiscard]] std::string password_problem(const std::string& role) const;  // empty: none

@@ -95,9 +95,9 @@ void add_backups(const OwnFigures& in, OwnList& out) {
 void add_machine(const OwnFigures& in, OwnList& out) {
   out.add(own_metric("pgdba_unarchived_files"), in.unarchived);
   add_backups(in, out);
-  for (const Surroundings::Disk& disk : in.surroundings.disks)
+  for (const wire::Disk& disk : in.surroundings.disks)
     out.add(own_metric("pgdba_disk_free_bytes"), disk.free, disk.place);
-  for (const Surroundings::Disk& disk : in.surroundings.disks)
+  for (const wire::Disk& disk : in.surroundings.disks)
     out.add(own_metric("pgdba_disk_size_bytes"), disk.size, disk.place);
   out.timestamp(own_metric("pgdba_certificate_end_time"), in.tls.certificate);
   out.timestamp(own_metric("pgdba_authority_end_time"), in.tls.authority);

@@ -2,7 +2,6 @@
 
 #include "base/text.h"
 #include "net/http.h"
-#include "agent/surroundings.h"
 #include "net/port.h"
 #include "wire/cluster_json.h"
 #include "wire/failsafe_json.h"
@@ -30,7 +29,7 @@ void note_status(const wire::NodeStatus& status, ha::Peer& peer) {
   peer.timeline = status.timeline.value_or(0);
   peer.may_lead = status.tags.may_lead() && !status.watchdog_failed && !(status.pgdba && status.pgdba->wal_in_doubt);
   peer.watchdog_failed = status.watchdog_failed;
-  peer.disk_full = status.pgdba && mentions_full_disk(status.pgdba->problems);
+  peer.disk_full = status.pgdba && model::has(status.pgdba->conditions, "disk_full");
   peer.streams = status.replication_state == "streaming";
   peer.reported_lsn = status.wal_position();
   peer.no_data = status.pgdba && status.pgdba->no_data && !status.pgdba->position;

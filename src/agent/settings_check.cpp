@@ -106,10 +106,12 @@ Task<void> SettingsCheck::poll() {
 
 void SettingsCheck::describe(wire::PgdbaStatus& status) const {
   if (bad_setting_ && checked_ == local_.server().inputs()) status.bad_setting = bad_setting_;
-  if (failed_checks_ >= kFailedChecksBeforeWarning) status.warnings.push_back(check_error_);
-  status.warnings.insert(status.warnings.end(), debian_warnings_.begin(), debian_warnings_.end());
+  if (failed_checks_ >= kFailedChecksBeforeWarning)
+    status.conditions.push_back(model::condition("settings_not_validated", check_error_));
+  for (const std::string& warning : debian_warnings_)
+    status.conditions.push_back(model::condition("debian_cluster", warning));
   if (read_only_ && node_.believes_leader())
-    status.warnings.push_back(fmt::format("{} is on, so the primary rejects writes by default", kReadOnlySetting));
+    status.conditions.push_back(model::condition("read_only_default", kReadOnlySetting));
 }
 
 void SettingsCheck::check_access(const model::DynamicConfig& proposed, const std::string& json, wire::JsonValue& errors,

@@ -54,7 +54,7 @@ void describe_remote_source(const StatusInput& in, wire::NodeStatus& status) {
     const std::string& url = pg.loaded->upstream_conn_url;
     status.pgdba->remote_source = url.substr(url.rfind('/') + 1);
     if (pg.answers->streaming_from == model::kRemoteStandby)
-      status.pgdba->warnings.emplace_back("no host of standby_cluster is a reachable primary, so WAL comes from a standby");
+      status.pgdba->conditions.push_back(model::condition("remote_source_is_standby"));
   } else if (in.cluster != nullptr && in.cluster->config) {
     const auto& standby = in.cluster->config->value.standby_cluster;
     if (!standby || !standby->recovery.contains("restore_command")) return;
@@ -145,8 +145,7 @@ wire::NodeStatus make_status(const StatusInput& in) {
   own.gate_open = !(pg.loaded && pg.loaded->gate_closed);
   own.no_data = pg.measured_at != BootTime{} && pg.data != model::DataDir::present;
   own.wal_in_doubt = pg.novote && !pg.fresh_copy;
-  own.warnings = in.warnings;
-  own.problems = in.problems;
+  own.conditions = in.conditions;
   own.situation = in.situation;
   own.situation_name = name_of(in.standing.situation);
   own.cannot_reach_leader = in.standing.cannot_reach_leader;

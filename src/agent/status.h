@@ -26,8 +26,7 @@ struct StatusInput {
   std::string scope;
   std::string name;
   model::Tags tags;  // as configured
-  std::vector<std::string> warnings;
-  std::vector<std::string> problems;
+  model::Conditions conditions;
   std::string situation;
   model::Revision config_revision = 0;
 };

@@ -1,16 +1,13 @@
 #include "agent/surroundings.h"
 
-#include <fmt/format.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
-#include <algorithm>
 #include <chrono>
 #include <filesystem>
 #include <set>
 
 #include "base/human.h"
-#include "wire/data_flow.h"
 
 namespace pgdba::agent {
 
@@ -43,21 +40,15 @@ Surroundings look_around(const pg::Layout& layout) {
   return out;
 }
 
-std::vector<std::string> full_disk_problems(const Surroundings& surroundings) {
+model::Conditions full_disk_problems(const Surroundings& surroundings) {
   constexpr uint64_t kTwoSegments = 32ULL << 20;
-  std::vector<std::string> out;
-  for (const Surroundings::Disk& disk : surroundings.disks) {
+  model::Conditions out;
+  for (const wire::Disk& disk : surroundings.disks) {
     if (disk.free >= kTwoSegments || disk.free >= disk.size / 10) continue;
     const std::string name = disk.place == "data" ? "data" : disk.place == "wal" ? "WAL" : "tablespace " + disk.place;
-    out.push_back(fmt::format("the {}{}{} of {} left), so writes can fail; see pgdba doctor", name, wire::kDiskIsFull,
-                              human_bytes(disk.free), human_bytes(disk.size)));
+    out.push_back(model::condition("disk_full", name, human_bytes(disk.free), human_bytes(disk.size)));
   }
   return out;
-}
-
-bool mentions_full_disk(const std::vector<std::string>& problems) {
-  return std::ranges::any_of(problems,
-                             [](const std::string& text) { return text.find(wire::kDiskIsFull) != std::string::npos; });
 }
 
 }  // namespace pgdba::agent

@@ -24,6 +24,7 @@ struct Failure {
   Exit exit = Exit::failed;
   std::string text;
   std::string next;  // a command to run next; may be empty when `text` has it
+  std::string code = {};  // of model/problem_table.h, if it has one
 };
 
 template <class T>

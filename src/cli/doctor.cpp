@@ -32,6 +32,7 @@ wire::JsonValue doctor_json(const Target& target, const ops::Examination& seen,
     wire::JsonValue one;
     one.set("urgency", doctor::to_string(finding.urgency))
         .set("check", finding.check)
+        .set("code", text(finding.code))
         .set("member", text(finding.member));
     list.add(one.set("text", finding.text).set("command", text(to_type(finding.command))));
   }

@@ -19,7 +19,7 @@ Table::Cell etcd_cell(const Terminal& terminal, const deploy::EtcdQuorum& quorum
 
 void print_etcd_quorum(const Terminal& terminal, const deploy::EtcdQuorum& quorum) {
   terminal.say(etcd_summary(quorum));
-  for (const auto& problem : quorum.problems) terminal.warn(problem.text + ": " + problem.remedy);
+  for (const auto& problem : quorum.problems) terminal.warn(problem.text + ": " + problem.field("remedy"));
 }
 
 }  // namespace

@@ -8,29 +8,27 @@
 #include "cli/etcd_view.h"
 #include "cli/status_view.h"
 #include "ops/diagnosis/examine.h"
+#include "wire/health.h"
 
 namespace pgdba::cli {
 
 namespace {
 
-bool no_replica_reaches_leader(const Sight& sight) {
-  size_t blocked = 0;
-  for (const MemberSight& member : sight.members) blocked += member.status && member.status->pgdba && member.status->pgdba->cannot_reach_leader;
-  return blocked > 0 && blocked + 1 >= static_cast<size_t>(sight.answers);
-}
-
-// Nagios: 0 fine, 1 serves but something is wrong, 2 does not serve or lacks writes, 3 nobody could be asked.
+// Nagios: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN.
 int check_code(const deploy::FullSight& full) {
-  if (full.sight.answers == 0) return full.down ? 2 : 3;
-  if (!full.sight.leader || !full.sight.leader_answers || no_replica_reaches_leader(full.sight)) return 2;
-  if (std::ranges::count(full.sight.flow_problems, wire::FlowProblem::Kind::commits, &wire::FlowProblem::kind) > 0) return 2;
-  if (std::ranges::any_of(full.sight.members, &MemberSight::keeps_writes)) return 2;
-  return full.sight.problems.empty() && !full.sight.pause ? 0 : 1;
+  switch (wire::judge_health(full.sight)) {
+    case wire::Health::healthy: return 0;
+    case wire::Health::paused:
+    case wire::Health::degraded: return 1;
+    case wire::Health::critical: return 2;
+    case wire::Health::unknown: break;
+  }
+  return 3;
 }
 
 std::string check_line(const Target& target, const deploy::FullSight& full) {
   static constexpr const char* kWords[] = {"OK", "WARNING", "CRITICAL", "UNKNOWN"};
-  std::vector<std::string> parts = full.sight.problems;
+  std::vector<std::string> parts = full.sight.problems();
   if (full.sight.pause) parts.emplace_back("paused");
   std::string summary = parts.empty() ? fmt::format("leader {}, {} members", full.sight.leader.value_or("none"),
                                                     full.sight.members.size())
@@ -44,8 +42,7 @@ std::string check_line(const Target& target, const deploy::FullSight& full) {
 }
 
 void qualify_hints(const Terminal& terminal, Sight& sight) {
-  for (std::string& text : sight.problems) text = terminal.qualify(text);
-  for (std::string& text : sight.warnings) text = terminal.qualify(text);
+  for (model::Condition& condition : sight.conditions) condition.text = terminal.qualify(condition.text);
   for (MemberSight& member : sight.members) {
     if (member.status && member.status->pgdba) member.status->pgdba->situation = terminal.qualify(member.status->pgdba->situation);
   }

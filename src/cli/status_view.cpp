@@ -8,7 +8,9 @@
 #include "cli/etcd_view.h"
 #include "cli/updates_view.h"
 #include "wire/backup_plan.h"
+#include "wire/condition_json.h"
 #include "wire/etcd_json.h"
+#include "wire/health.h"
 #include "wire/site_status.h"
 
 namespace pgdba::cli {
@@ -111,7 +113,7 @@ JsonValue status_json(const Deployment& deployment, const deploy::FullSight& ful
   out.set("schema_version", 1).set("name", target.name.empty() ? JsonValue() : JsonValue(target.name));
   out.set("scope", sight.scope.empty() ? JsonValue() : JsonValue(sight.scope));
   out.set("system_identifier", sight.system_identifier.empty() ? JsonValue() : JsonValue(sight.system_identifier));
-  out.set("managed", full.managed).set("healthy", sight.healthy()).set("leader", sight.leader);
+  out.set("managed", full.managed).set("health", wire::to_string(wire::judge_health(sight))).set("healthy", sight.healthy()).set("leader", sight.leader);
   if (sight.standby_cluster()) {
     const std::string source = sight.remote_source();
     out.set("standby_cluster", JsonValue().set("source", source.empty() ? JsonValue() : JsonValue(source)));
@@ -122,9 +124,10 @@ JsonValue status_json(const Deployment& deployment, const deploy::FullSight& ful
   out.set("dcs_last_seen", sight.dcs_last_seen ? JsonValue(format_utc(*sight.dcs_last_seen)) : JsonValue());
   JsonValue members = JsonValue::list(), problems = JsonValue::list(), warnings = JsonValue::list();
   for (const MemberSight& member : sight.members) members.add(member_json(member, machine));
-  for (const std::string& problem : sight.problems) problems.add(problem);
-  for (const std::string& warning : sight.warnings) warnings.add(warning);
+  for (const std::string& problem : sight.problems()) problems.add(problem);
+  for (const std::string& warning : sight.warnings()) warnings.add(warning);
   out.set("members", std::move(members)).set("problems", std::move(problems)).set("warnings", std::move(warnings));
+  out.set("conditions", wire::conditions_json(sight.conditions));
   if (!sight.versions.empty()) out.set("versions", versions_json(sight.versions));
   if (full.programs) out.set("updates", updates_json(*full.programs));
   if (full.quorum) out.set("etcd_quorum", etcd_quorum_json(*full.quorum));
@@ -150,7 +153,9 @@ JsonValue status_json(const Deployment& deployment, const deploy::FullSight& ful
     }
     out.set("etcd", std::move(etcd));
     JsonValue notes = JsonValue::list();
-    for (const std::string& note : machine->etcd_notes) notes.add(note);
+    for (const model::Condition& condition : sight.conditions) {
+      if (wire::is_about_etcd_storage(condition) && !condition.degrades()) notes.add(condition.text);
+    }
     out.set("etcd_notes", std::move(notes));
     if (machine->supervisor) out.set("supervisor", supervisor.set("pid", pid_json(machine->supervisor->pid)));
     if (machine->pooler) {
@@ -228,10 +233,10 @@ std::string status_text(const Terminal& terminal, const Deployment& deployment, 
   const Sight& sight = full.sight;
   std::string title = target.name.empty() ? sight.scope : target.name;
   std::string out = fmt::format("{}  ", terminal.tint(Tint::bold, title));
-  const bool serves = sight.leader && sight.leader_answers && std::ranges::none_of(sight.members, &MemberSight::keeps_writes);
-  out += sight.healthy() ? terminal.tint(Tint::good, "healthy")
-         : serves        ? terminal.tint(Tint::warn, "degraded")
-                         : terminal.tint(Tint::bad, "UNHEALTHY");
+  const wire::Health health = wire::judge_health(sight);
+  out += sight.healthy()                     ? terminal.tint(Tint::good, "healthy")
+         : health == wire::Health::degraded ? terminal.tint(Tint::warn, "degraded")
+                                            : terminal.tint(Tint::bad, "UNHEALTHY");
   if (sight.leader) {
     out += fmt::format("   {}leader {}", sight.standby_cluster() ? "standby " : "", *sight.leader);
     if (const std::string source = sight.remote_source(); !source.empty()) out += ", replicating from " + source;
@@ -247,7 +252,7 @@ std::string status_text(const Terminal& terminal, const Deployment& deployment, 
   out += "\n" + status_table(sight).render(terminal);
   for (const MemberSight& member : sight.members) {
     const std::string situation = situation_of(member);
-    const bool at_rest = situation.empty() || situation.find("no action.") != std::string::npos;  // the table says it all
+    const bool at_rest = situation.empty() || situation.contains("no action.");  // Patroni's words; the table says it all
     if (!at_rest) out += fmt::format("{}: {}\n", member.name, situation);
   }
   if (full.machine) {
@@ -260,9 +265,6 @@ std::string status_text(const Terminal& terminal, const Deployment& deployment, 
                        full.machine->manager);
     if (pooler && pooler->restarts > 0)
       out += fmt::format("pooler: restarted {} times, last {}\n", pooler->restarts, pooler->last_exit);
-    for (const std::string& note : full.machine->etcd_notes) {
-      if (!wire::is_etcd_version_note(note)) out += terminal.tint(Tint::dim, note) + "\n";
-    }
     for (const auto& node : full.machine->nodes) {
       if (node.restarts > 0)
         out += fmt::format("{}: agent restarted {} times, last {}\n", node.name, node.restarts, node.last_exit);
@@ -274,9 +276,8 @@ std::string status_text(const Terminal& terminal, const Deployment& deployment, 
   if (!sight.versions.empty()) out += fmt::format("pgdba versions differ: {}\n", wire::describe_versions(sight.versions));
   if (full.programs) out += terminal.qualify(updates_text(*full.programs, target.flag()));
   if (!full.machine_unknown.empty()) out += fmt::format("could not inspect the containers: {}\n", full.machine_unknown);
-  for (const std::string& problem : sight.problems) out += terminal.tint(Tint::warn, "! " + problem) + "\n";
-  for (const std::string& warning : sight.warnings) {
-    if (!wire::is_etcd_version_note(warning)) out += terminal.tint(Tint::warn, "! " + warning) + "\n";
+  for (const auto& texts : {sight.problems(), sight.warnings()}) {
+    for (const std::string& text : texts) out += terminal.tint(Tint::warn, "! " + text) + "\n";
   }
   if (sight.scheduled_switchover && sight.scheduled_switchover->scheduled_at) {
     out += fmt::format("switchover scheduled at {}\n", format_utc(*sight.scheduled_switchover->scheduled_at));

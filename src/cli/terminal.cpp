@@ -112,6 +112,7 @@ void Terminal::outcome(const std::optional<Failure>& failure) const {
   out.set("schema_version", 1).set("done", !failure);
   if (failure) {
     out.set("exit", static_cast<int64_t>(failure->exit)).set("error", qualify(failure->text));
+    if (!failure->code.empty()) out.set("code", failure->code);
     out.set("next", failure->next.empty() ? wire::JsonValue() : wire::JsonValue(to_type(qualify(failure->next))));
   }
   show(out);

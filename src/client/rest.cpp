@@ -4,6 +4,7 @@
 
 #include "base/text.h"
 #include "wire/backup_plan.h"
+#include "wire/condition_json.h"
 #include "wire/json_value.h"
 #include "wire/upgrade_json.h"
 
@@ -51,6 +52,10 @@ std::vector<Result<net::Response>> Rest::calls(const std::vector<Call>& calls, D
   auto answers = net::run_blocking(loop_, gather(loop_, std::move(tasks)), deadline + 200ms);
   if (answers) return std::move(*answers);
   return {calls.size(), Result<net::Response>(fail(Errc::timeout, "request timed out"))};
+}
+
+bool has_code(const net::Response& response, model::Code code) {
+  return net::find_header(response.headers, wire::kCodeHeader) == code.name();
 }
 
 std::string message_of(const net::Response& response) {

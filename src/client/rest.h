@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "client/registry.h"
+#include "model/condition.h"
 #include "net/http_client.h"
 #include "net/loop.h"
 #include "net/tls.h"
@@ -37,5 +38,6 @@ class Rest {
 
 // What the answer says to a person: the text of {"message": "…"}, else the first line of a plain body, else the status.
 std::string message_of(const net::Response& response);
+bool has_code(const net::Response& response, model::Code code);  // Patroni sends none
 
 }  // namespace pgdba::client

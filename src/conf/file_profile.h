@@ -13,6 +13,7 @@ struct FileProfile {
   bool remote_commands = false;     // pgdba's own commands connect from an unknown address
   std::string_view member_network;  // as a pg_hba.conf address
   std::string_view secrets_dir;     // relative to the directory of patroni.yml
+  std::string_view inventory;       // likewise: the file that lists the members and poolers
   // How to change a password; a format with the fields role, cluster, section, variable and note.
   std::string_view password_advice =
       "set postgresql.authentication.{section}.password in each member's configuration, then pgdba cluster reload";

@@ -49,7 +49,7 @@ class Calls {
   std::string token;
   bool no_space = false;  // the last write that adds something was refused for that (alarm NOSPACE)
 
-  Findings findings;
+  model::Conditions findings;
 
   // Not connected yet, to whatever address. Without a token: for what etcd says to anybody.
   std::unique_ptr<net::HttpConnection> connection_to(const net::Url& url) const;

@@ -48,7 +48,7 @@ class EtcdStore final : public Store {
   void accept_cluster(uint64_t cluster_id) override { calls_->endpoints.accept_cluster(cluster_id); }
   uint64_t raft_term() const override { return calls_->endpoints.raft_term(); }
   bool no_space() const override { return calls_->no_space; }
-  const Findings& findings() const override { return calls_->findings; }
+  const model::Conditions& findings() const override { return calls_->findings; }
   Task<std::vector<MemberHealth>> look() override { return look_at_members(calls_); }
 
  private:

@@ -45,20 +45,15 @@ bool ends_renewed_leases(std::string_view version) {
   return parts < std::array{3, 4, 31} || (parts >= std::array{3, 5, 0} && parts < std::array{3, 5, 13});
 }
 
-Findings judge(const std::vector<MemberReport>& members) {
-  Findings out;
+model::Conditions judge(const std::vector<MemberReport>& members) {
+  model::Conditions out;
   if (std::ranges::any_of(members, &MemberReport::no_space)) {
-    out.problems.push_back(
-        fmt::format("etcd is full (alarm NOSPACE) and rejects writes: a running primary continues, but failover is not "
-                    "possible, so do not stop it. To free space, {}; etcdctl alarm disarm",
-                    make_room(members)));
+    out.push_back(model::condition("etcd_full", make_room(members)));
   } else if (!members.empty()) {
     const auto fullest = std::ranges::max_element(members, {}, percent_used);
     if (percent_used(*fullest) >= kWarnPercent) {
-      out.notes.push_back(
-          fmt::format("etcd uses {} % of its quota ({}); when it is full, no leader can be elected. To free space, "
-                      "{}. With --auto-compaction-retention=1h, etcd compacts automatically",
-                      percent_used(*fullest), fullest->name, make_room(members)));
+      out.push_back(model::condition("etcd_almost_full", std::to_string(percent_used(*fullest)), fullest->name,
+                                     make_room(members)));
     }
   }
   std::map<std::string, std::vector<std::string>> old;
@@ -67,9 +62,7 @@ Findings judge(const std::vector<MemberReport>& members) {
   }
   for (auto& [version, names] : old) {
     std::ranges::sort(names);
-    out.notes.push_back(fmt::format(
-        "etcd {} ({}) can revoke renewed leases, and the leader lock with them; fixed in 3.4.31, 3.5.13 and later",
-        version, fmt::join(names, ", ")));
+    out.push_back(model::condition("etcd_outdated", version, fmt::to_string(fmt::join(names, ", "))));
   }
   return out;
 }

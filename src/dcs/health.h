@@ -7,6 +7,8 @@
 #include <string_view>
 #include <vector>
 
+#include "model/condition.h"
+
 namespace pgdba::dcs {
 
 struct MemberReport {
@@ -24,18 +26,13 @@ struct MemberHealth {
   std::string name;
   std::optional<bool> answers;  // and sees a leader
   bool leads = false;
+  bool voter = true;
   bool operator==(const MemberHealth&) const = default;
-};
-
-struct Findings {
-  std::vector<std::string> problems;  // current failures, each with the next command
-  std::vector<std::string> notes;     // potential future failures
-  bool operator==(const Findings&) const = default;
 };
 
 // A stalled etcd leader revokes leases that its successor has renewed; fixed in 3.4.31 and 3.5.13.
 bool ends_renewed_leases(std::string_view version);
 
-Findings judge(const std::vector<MemberReport>& members);
+model::Conditions judge(const std::vector<MemberReport>& members);
 
 }  // namespace pgdba::dcs

@@ -111,7 +111,7 @@ class Store {
   // etcd has refused the last write that adds something, because it is full. Deletions and keepalives go on.
   virtual bool no_space() const = 0;
   // What an operator should know about it; renewed now and then.
-  virtual const Findings& findings() const = 0;
+  virtual const model::Conditions& findings() const = 0;
   // Each member, asked now; a silent one costs a second. For a person who looks on, so nothing waits for it. Empty: no answer.
   virtual Task<std::vector<MemberHealth>> look() { co_return std::vector<MemberHealth>(); }
 };

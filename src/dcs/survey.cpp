@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <charconv>
 #include <map>
+#include <set>
 #include <utility>
 #include <vector>
 
@@ -199,13 +200,18 @@ class Survey {
     std::ranges::sort(reports, {}, &MemberReport::name);
     calls_->findings = judge(reports);
     // Once for each, and again only after it was gone: numbers in the text change all the time.
-    const bool full = !calls_->findings.problems.empty();
-    if (full && !std::exchange(told_full_, true)) log::error("dcs", "{}", calls_->findings.problems.front());
-    if (!full && std::exchange(told_full_, false)) log::info("dcs", "etcd is no longer full");
-    const size_t notes = calls_->findings.notes.size();
-    if (notes > std::exchange(told_notes_, notes)) {
-      for (const std::string& note : calls_->findings.notes) log::warning("dcs", "{}", note);
+    std::set<std::string> codes;
+    for (const model::Condition& finding : calls_->findings) {
+      codes.insert(finding.code);
+      if (logged_.contains(finding.code)) continue;
+      if (finding.degrades()) {
+        log::error("dcs", "{}", finding.text);
+      } else {
+        log::warning("dcs", "{}", finding.text);
+      }
     }
+    if (logged_.contains("etcd_full") && !codes.contains("etcd_full")) log::info("dcs", "etcd is no longer full");
+    logged_ = std::move(codes);
   }
 
   Self calls_;
@@ -213,13 +219,13 @@ class Survey {
   int round_ = 0;
   std::map<uint64_t, MemberReport> reports_;  // by member id
   std::map<uint64_t, int64_t> quotas_;
-  bool told_full_ = false;
-  size_t told_notes_ = 0;
+  std::set<std::string> logged_;
 };
 
 Task<MemberHealth> look_at(Self calls, Member member) {
   MemberHealth out;
   out.name = member.name;
+  out.voter = !member.learner;
   for (size_t i = 0; i < calls->endpoints.size(); ++i) {
     if (calls->endpoints.at(i).member != member.id || calls->endpoints.at(i).left_out) continue;
     auto body = co_await fetch_status(calls, calls->endpoints.at(i).url, member.id);
@@ -253,7 +259,7 @@ Task<void> survey(Self calls) {
     }
     if (calls->endpoints.size() > 0) complete = co_await survey.round();
     // A full etcd is polled more often, so that an operator who frees space sees the result soon.
-    co_await calls->loop.sleep_for(complete && calls->findings.problems.empty() ? kEvery : kSoon);
+    co_await calls->loop.sleep_for(complete && !model::has(calls->findings, "etcd_full") ? kEvery : kSoon);
   }
 }
 

@@ -36,9 +36,7 @@ struct MachineSight {
   };
   std::vector<Part> nodes;
   std::vector<EtcdSight> etcd;
-  std::vector<std::string> etcd_problems;  // sentences of dcs/health.h
-  std::vector<std::string> etcd_notes;     // likewise; no reason to call the cluster unhealthy
-  std::optional<Part> pooler;              // none: the cluster has none
+  std::optional<Part> pooler;  // none: the cluster has none
   uint16_t pooler_port = 0;
   std::string manager;  // describes what restarts the services
   struct Supervisor {
@@ -52,7 +50,6 @@ struct FullSight {
   std::optional<MachineSight> machine;
   std::string machine_unknown;  // why Docker could not be asked
   bool managed = false;         // the JSON field of that name
-  bool down = false;            // no member responds, and the network cannot be the cause
   std::optional<EtcdQuorum> quorum{};
   std::optional<ProgramSurvey> programs{};
 };

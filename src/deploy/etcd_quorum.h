@@ -5,6 +5,8 @@
 #include <string>
 #include <vector>
 
+#include "model/condition.h"
+
 namespace pgdba::deploy {
 
 struct EtcdQuorum {
@@ -14,11 +16,8 @@ struct EtcdQuorum {
     std::string state;  // "ok", "not responding", "without a leader" or "in another cluster"
     [[nodiscard]] bool healthy() const { return state == "ok"; }
   };
-  struct Problem {
-    std::string text, remedy;
-  };
-  std::vector<Member> members;  // empty: unknown
-  std::vector<Problem> problems;
+  std::vector<Member> members;            // empty: unknown
+  model::Conditions problems;             // each with the field `remedy`
   std::optional<int> failures_tolerated;  // unset: no quorum was observed
   std::string unchecked;                  // why the caller cannot query etcd
 };

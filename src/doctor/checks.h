@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "doctor/facts.h"
+#include "model/condition.h"
 
 namespace pgdba::doctor {
 
@@ -24,13 +25,6 @@ enum class From {
   primary,  // for the primary's alone
 };
 
-// How `pgdba status` shows the findings of a check that needs no query. It never shows advice.
-enum class InStatus {
-  by_urgency,  // `now` is a problem, and `soon` a warning
-  warning,
-  shown,  // the status contains the fact already: as a problem, a warning, a column or in its first line
-};
-
 // `says` and `fix` refer to columns of the row: {slot_name}, {held:bytes}, {age:time}, {datname:shell} (quoted for a
 // shell), {member}.
 struct Check {
@@ -40,9 +34,9 @@ struct Check {
   std::optional<Urgency> (*urgent)(const Fact&) = nullptr;  // nullopt: all is well
   std::string_view says;
   std::string_view fix;
-  std::string_view subject =
-      {};  // the column that names the object. A member's own warning with that name in it is a duplicate
-  InStatus in_status = InStatus::by_urgency;
+  std::string_view subject = {};  // the column that names the object; a member's warning about it is a duplicate
+  // The condition that `pgdba status` shows for a finding of that urgency. Only for a check that needs no query.
+  std::optional<model::Code> code_if_now = {}, code_if_soon = {};
 };
 
 struct Finding {
@@ -51,6 +45,7 @@ struct Finding {
   std::string member;  // empty: the cluster
   std::string text;
   std::string command;  // to type next
+  std::string code{};   // of the corresponding condition; empty: there is none
   bool operator==(const Finding&) const = default;
 };
 
@@ -64,11 +59,7 @@ std::vector<Check> all_checks();  // in the order in which findings of equal urg
 
 std::vector<Finding> judge(const Facts& facts);
 
-// What the checks without a query add to `pgdba status`.
-struct StatusFindings {
-  std::vector<Finding> problems, warnings;
-};
-StatusFindings judge_for_status(const Facts& facts);
+model::Conditions conditions_from(const Facts& facts);  // the findings of the checks that have a code
 
 bool something_is_wrong(const std::vector<Finding>& findings);  // advice alone is not
 

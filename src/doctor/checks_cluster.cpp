@@ -24,12 +24,8 @@ bool is_down(const Fact& fact) {
 bool on_its_way(const Fact& fact) {
   return !has_remedy(fact) && (fact.is("state", "starting") || fact.is("state", "creating replica"));
 }
-bool names_command(const Fact& fact) {
-  return fact.text("text").find("pgdba ") != std::string::npos ||
-         fact.text("text").find("select ") != std::string::npos;
-}
-std::optional<Urgency> urgent_if_kind(const Fact& fact, const char* kind) {
-  return fact.is("kind", kind) ? std::optional(Urgency::now) : std::nullopt;
+std::optional<Urgency> urgent_if_code(const Fact& fact, model::Code code) {
+  return fact.is("code", code.name()) ? std::optional(Urgency::now) : std::nullopt;
 }
 
 constexpr std::array kClusterChecks = {
@@ -69,7 +65,7 @@ constexpr std::array kClusterChecks = {
         .name = "leader",
         .asks = kProblems,
         .urgent =
-            [](const Fact& fact) { return fact.is("text", "no leader") ? std::optional(Urgency::now) : std::nullopt; },
+            [](const Fact& fact) { return fact.is("code", "no_leader") ? std::optional(Urgency::now) : std::nullopt; },
         .says = "no leader: writes are unavailable",
         .fix = "pgdba cluster recover --dry-run{flag}"},
     Check{.name = "down",
@@ -93,7 +89,7 @@ constexpr std::array kClusterChecks = {
           .urgent =
               [](const Fact& fact) {
                 return has_remedy(fact) || is_down(fact) || on_its_way(fact) || fact.is("state", "frozen") ||
-                               fact.is("text", "no leader")
+                               fact.is("code", "no_leader")
                            ? std::nullopt
                            : std::optional(Urgency::now);
               },
@@ -101,17 +97,17 @@ constexpr std::array kClusterChecks = {
           .fix = "{logs}"},
     Check{.name = "commits",
           .asks = kFlow,
-          .urgent = [](const Fact& fact) { return urgent_if_kind(fact, "commits"); },
+          .urgent = [](const Fact& fact) { return urgent_if_code(fact, "commits_waiting"); },
           .says = "{text}",
           .fix = "{logs}"},
     Check{.name = "stalled",
           .asks = kFlow,
-          .urgent = [](const Fact& fact) { return urgent_if_kind(fact, "stalled"); },
+          .urgent = [](const Fact& fact) { return urgent_if_code(fact, "replica_stalled"); },
           .says = "{text}",
           .fix = "{logs}"},
     Check{.name = "sync",
           .asks = kFlow,
-          .urgent = [](const Fact& fact) { return urgent_if_kind(fact, "sync"); },
+          .urgent = [](const Fact& fact) { return urgent_if_code(fact, "no_sync_standby"); },
           .says = "{text}",
           .fix = "{logs}"},
     // For a leader that runs Patroni.
@@ -124,7 +120,8 @@ constexpr std::array kClusterChecks = {
                            : std::nullopt;
               },
           .says = "no synchronous standby: acknowledged writes are currently stored on one disk only",
-          .fix = "{logs}"},
+          .fix = "{logs}",
+          .code_if_now = model::Code("no_sync_standby_listed")},
     Check{.name = "lag",
           .asks = kMembers,
           .urgent =
@@ -135,15 +132,16 @@ constexpr std::array kClusterChecks = {
               },
           .says = "{member} is {lag_bytes:bytes} and {lag_seconds:time} behind: a failover to it must wait until it "
                   "catches up",
-          .fix = "{logs}"},
+          .fix = "{logs}",
+          .code_if_soon = model::Code("replica_lagging")},
     Check{.name = "replay",
           .from = From::members,
-          .asks = "SELECT 'WAL replay is paused' AS text WHERE CASE WHEN pg_is_in_recovery() THEN "
+          .asks = "SELECT 'replay_paused' AS code WHERE CASE WHEN pg_is_in_recovery() THEN "
                   "pg_is_wal_replay_paused() END",
           .urgent = [](const Fact&) { return std::optional(Urgency::soon); },
-          .says = "{text} on {member}: its queries return old data, and its WAL accumulates",
+          .says = "WAL replay is paused on {member}: its queries return old data, and its WAL accumulates",
           .fix = "{psql} -c 'select pg_wal_replay_resume()'",
-          .subject = "text"},
+          .subject = "code"},
     Check{.name = "restart",
           .asks = kMembers,
           .urgent =
@@ -151,25 +149,19 @@ constexpr std::array kClusterChecks = {
                 return fact.text("waits_for").empty() ? std::nullopt : std::optional(Urgency::soon);
               },
           .says = "{member} must be restarted to apply these settings: {waits_for}",
-          .fix = "pgdba cluster restart --pending{flag}",
-          .in_status = InStatus::shown},
+          .fix = "pgdba cluster restart --pending{flag}"},
     Check{
         .name = "pause",
         .asks = kCluster,
         .urgent = [](const Fact& fact) { return fact.is("paused", "t") ? std::optional(Urgency::soon) : std::nullopt; },
         .says = "the cluster is paused: automatic failover is disabled",
-        .fix = "pgdba cluster resume{flag}",
-        .in_status = InStatus::shown},
+        .fix = "pgdba cluster resume{flag}"},
     Check{.name = "warning",
           .asks = kWarnings,
-          .urgent = [](const Fact& fact) { return names_command(fact) ? std::nullopt : std::optional(Urgency::soon); },
+          .urgent = [](const Fact&) { return std::optional(Urgency::soon); },
           .says = "{text}",
-          .fix = "{logs}"},
-    Check{.name = "warning",
-          .asks = kWarnings,
-          .urgent = [](const Fact& fact) { return names_command(fact) ? std::optional(Urgency::soon) : std::nullopt; },
-          .says = "{text}",
-          .fix = ""},
+          .fix = "{logs}",
+          .subject = "subject"},
     Check{.name = "asynchronous",
           .asks = kCluster,
           .urgent =

@@ -85,7 +85,9 @@ const std::array kMachineChecks = {
               },
           .says = "the certificate of {member} expires in {days:number} days; TLS connections will then fail. It was "
                   "not renewed automatically; see the keeper's log for the reason",
-          .fix = "{logs}"},
+          .fix = "{logs}",
+          .code_if_now = model::Code("certificate_almost_expired"),
+          .code_if_soon = model::Code("certificate_expiring")},
     Check{.name = "certificate",
           .asks = kCertificates,
           .urgent =
@@ -95,7 +97,8 @@ const std::array kMachineChecks = {
               },
           .says = "the cluster's certificate authority expires in {days:number} days; all certificates will then be "
                   "invalid. It was not renewed automatically; see the keeper's log for the reason",
-          .fix = "{logs}"},
+          .fix = "{logs}",
+          .code_if_soon = model::Code("authority_expiring")},
     Check{
         .name = "memory",
         .from = From::members,
@@ -148,7 +151,9 @@ const std::array kMachineChecks = {
           .asks = kEtcd,
           .urgent =
               [](const Fact& fact) {
-                return fact.text("text").starts_with("etcd is full") ? std::optional(Urgency::now) : std::nullopt;
+                return fact.is("code", "etcd_outdated")
+                           ? std::nullopt
+                           : std::optional(fact.is("code", "etcd_full") ? Urgency::now : Urgency::soon);
               },
           .says = "{text}",
           .fix = ""},
@@ -156,7 +161,7 @@ const std::array kMachineChecks = {
           .asks = kEtcd,
           .urgent =
               [](const Fact& fact) {
-                return fact.text("text").starts_with("etcd is full") ? std::nullopt : std::optional(Urgency::advice);
+                return fact.is("code", "etcd_outdated") ? std::optional(Urgency::advice) : std::nullopt;
               },
           .says = "{text}",
           .fix = "{find_newer_etcd}   (check for a newer version; see docs/etcd.md)"},
@@ -165,7 +170,8 @@ const std::array kMachineChecks = {
           .urgent =
               [](const Fact& fact) { return std::optional(fact.is("urgent", "t") ? Urgency::soon : Urgency::advice); },
           .says = "{text}",
-          .fix = "{remedy}"},
+          .fix = "{remedy}",
+          .code_if_soon = model::Code("etcd_unprotected")},
     Check{.name = "version",
           .asks = kCluster,
           .urgent =

@@ -82,7 +82,8 @@ constexpr std::array kSettingsChecks = {
           .urgent =
               [](const Fact& fact) { return std::optional(fact.is("mistake", "t") ? Urgency::soon : Urgency::advice); },
           .says = "{text}",
-          .fix = "pgdba cluster config set {removal:shell}{flag}"},
+          .fix = "pgdba cluster config set {removal:shell}{flag}",
+          .code_if_soon = model::Code("setting_ineffective")},
     Check{.name = "access rules",
           .asks = kAccess,
           .urgent =
@@ -90,7 +91,8 @@ constexpr std::array kSettingsChecks = {
                 return fact.is("inactive_rules", "") ? std::nullopt : std::optional(Urgency::soon);
               },
           .says = "the stored postgresql.pg_hba has no effect until it is set again; review its rules first",
-          .fix = "pgdba cluster config set {inactive_rules:shell}{flag}"},
+          .fix = "pgdba cluster config set {inactive_rules:shell}{flag}",
+          .code_if_soon = model::Code("access_rules_inactive")},
     Check{
         .name = "client TLS",
         .asks = kAccess,

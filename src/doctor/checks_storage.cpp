@@ -46,13 +46,17 @@ constexpr std::array kStorageChecks = {
           .asks = kDisks,
           .urgent = disk_urgency,
           .says = "the disk of {place} has {free:bytes} of {total:bytes} left; PostgreSQL stops when it is full",
-          .fix = "sudo du -xh --max-depth=3 {place:shell} | sort -h | tail"},
+          .fix = "sudo du -xh --max-depth=3 {place:shell} | sort -h | tail",
+          .code_if_now = model::Code("disk_almost_full"),
+          .code_if_soon = model::Code("disk_low")},
     Check{.name = "disk",
           .asks = kFarDisks,
           .urgent = disk_urgency,
           .says =
               "the disk of {member} ({place}) has {free:bytes} of {total:bytes} left; PostgreSQL stops when it is full",
-          .fix = "{look}"},
+          .fix = "{look}",
+          .code_if_now = model::Code("disk_almost_full"),
+          .code_if_soon = model::Code("disk_low")},
     Check{
         .name = "damage",
         .from = From::members,
@@ -131,7 +135,7 @@ constexpr std::array kStorageChecks = {
               [](const Fact& fact) { return fact.is("completed", "f") ? std::optional(Urgency::now) : std::nullopt; },
           .says = "backups are enabled, but none has completed: nothing can be restored",
           .fix = "pgdba backup{flag}",
-          .in_status = InStatus::warning},
+          .code_if_now = model::Code("first_backup_missing")},
     Check{.name = "old backup",
           .asks = kBackups,
           .urgent =
@@ -140,7 +144,8 @@ constexpr std::array kStorageChecks = {
                                                                              : std::nullopt;
               },
           .says = "no backup has been taken for {age:time}",
-          .fix = "pgdba backup{flag}"},
+          .fix = "pgdba backup{flag}",
+          .code_if_soon = model::Code("backup_old")},
     Check{.name = "no backup",
           .asks = kBackups,
           .urgent =

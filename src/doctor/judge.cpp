@@ -35,8 +35,19 @@ std::string shown(const Fact& fact, std::string_view name, std::string_view as) 
   return as == "shell" ? for_shell(text) : text;
 }
 
+std::optional<model::Code> code_of(const Check& check, Urgency urgency) {
+  if (urgency == Urgency::advice) return std::nullopt;
+  return urgency == Urgency::now ? check.code_if_now : check.code_if_soon;
+}
+
 Finding finding_of(const Check& check, const Fact& fact, Urgency urgency) {
-  return {urgency, std::string(check.name), fact.member, fill(check.says, fact), fill(check.fix, fact)};
+  const auto code = code_of(check, urgency);
+  return {urgency,
+          std::string(check.name),
+          fact.member,
+          fill(check.says, fact),
+          fill(check.fix, fact),
+          code ? std::string(code->name()) : fact.text("code")};
 }
 
 struct Found {
@@ -47,9 +58,9 @@ struct Found {
 
 bool told_twice(const Found& warning, const std::vector<Found>& all) {
   return warning.warning && std::ranges::any_of(all, [&](const Found& other) {
-           return !other.subject.empty() &&
+           return !other.warning && !other.subject.empty() &&
                   (other.finding.member.empty() || other.finding.member == warning.finding.member) &&
-                  warning.finding.text.find(other.subject) != std::string::npos;
+                  warning.subject == other.subject;
          });
 }
 
@@ -101,19 +112,17 @@ std::vector<Finding> judge(const Facts& facts) {
   return out;
 }
 
-StatusFindings judge_for_status(const Facts& facts) {
-  StatusFindings out;
+model::Conditions conditions_from(const Facts& facts) {
+  model::Conditions out;
   for (const Check& check : all_checks()) {
     const auto rows = facts.find(check.asks);
-    if (check.from != From::known || check.in_status == InStatus::shown || rows == facts.end()) continue;
-    // These rows are the status's own problems and warnings.
-    if (check.asks == kProblems || check.asks == kFlow || check.asks == kWarnings || check.asks == kEtcd) continue;
+    if (rows == facts.end()) continue;
     for (const Fact& fact : rows->second) {
-      const Urgency urgency = check.urgent(fact).value_or(Urgency::advice);
-      if (urgency == Urgency::advice) continue;
-      auto& list = urgency == Urgency::now && check.in_status == InStatus::by_urgency ? out.problems : out.warnings;
-      Finding finding = finding_of(check, fact, urgency);
-      if (std::ranges::find(list, finding) == list.end()) list.push_back(std::move(finding));
+      const auto code = code_of(check, check.urgent(fact).value_or(Urgency::advice));
+      if (!code) continue;
+      // Without the command, which can contain "|", the separator of the performance data in `status --check`.
+      model::Condition found = model::make_condition(*code, {fill(check.says, fact)}).about(fact.member);
+      if (!std::ranges::contains(out, found)) out.push_back(std::move(found));
     }
   }
   return out;

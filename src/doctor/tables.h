@@ -6,14 +6,14 @@ namespace pgdba::doctor {
 
 inline constexpr const char* kQuorum = "quorum";  // one row while etcd has no quorum: text, fix
 inline constexpr const char* kProblems =
-    "problems";  // the problems in `pgdba status`: text, part, state; remedy, if the cause is known
-inline constexpr const char* kFlow = "flow";  // the problems of wire/flow_problems.h: text, kind
+    "problems";  // the problems in `pgdba status`: code, text, part, state; remedy, if the cause is known
+inline constexpr const char* kFlow = "flow";  // the problems of wire/flow_problems.h: code, text
 inline constexpr const char* kUnchecked =
     "unchecked";  // a running PostgreSQL that could not be queried: text, refused, no_credentials, remedy
 inline constexpr const char* kIneffective = "ineffective";  // stored settings without effect: text, removal, mistake
 inline constexpr const char* kAccess = "access";            // one row: inactive_rules (an assignment), tls_unset
-inline constexpr const char* kWarnings = "warnings";        // a member's own warnings: text
-inline constexpr const char* kEtcd = "etcd";                // reported by etcd's members: text
+inline constexpr const char* kWarnings = "warnings";        // a member's own warnings: code, text, subject
+inline constexpr const char* kEtcd = "etcd";                // reported by etcd's members: code, text
 inline constexpr const char* kEtcdAccess = "etcd access";   // text, remedy, urgent
 inline constexpr const char* kMembers = "members";  // waits_for: settings that need a restart; lag_bytes, lag_seconds
 inline constexpr const char* kCluster =

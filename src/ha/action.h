@@ -119,7 +119,8 @@ struct SetDeadline {
   model::Term term = 0;
 };
 struct CancelJob {};     // ends a clone, rewind or initdb under way
-struct Answer { uint64_t request = 0; bool ok = true; std::string text; };  // to an operator's request
+// To an operator's request. `began`: it failed after it had changed something, so it is not a refusal.
+struct Answer { uint64_t request = 0; bool ok = true; std::string text; bool began = false; };
 struct Exit { int code = 0; };
 
 // ---- probe lane (all at once, each with its own deadline) -----------------------------------------------------------

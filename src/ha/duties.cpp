@@ -74,9 +74,8 @@ void rest_in_pause(Parts& parts, Step& step) {
   step.say(owner ? fmt::format("PAUSE: no action. I am ({}), the leader with the lock", step.self.name)
                  : fmt::format("PAUSE: no action. I am ({})", step.self.name));
   if (!step.keys().config && step.no_cluster() && step.running() && parts.disk.record())
-    step.report_problem(
-        "etcd lost its data during a pause; to recover, stop PostgreSQL on every member: pg_ctl stop --no-wait");
-  if (step.in_standby_term() && step.is_primary()) return step.report_problem(model::kPromotedInStandbyCluster);
+    step.report("etcd_lost_in_pause");
+  if (step.in_standby_term() && step.is_primary()) return step.report("promoted_in_standby_cluster");
   if (owner && step.is_primary()) {
     parts.tenure.note_leading(step);
     if (!parts.switchover.proceed(step) && (step.sync_active() || !step.keys().config)) parts.primary.lead(step);

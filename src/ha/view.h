@@ -12,6 +12,7 @@
 #include "ha/hooks.h"
 #include "ha/situation.h"
 #include "model/cluster.h"
+#include "model/condition.h"
 #include "model/local.h"
 
 namespace pgdba::ha {
@@ -142,11 +143,9 @@ struct Decision {
   BootTime wake_at{};        // call step() again by then even if nothing happens
   Duration observe_every{};  // how fresh the core wants LocalPg from now on (20 ms … loop_wait)
   std::string state;         // one line for people: "no action. I am (pg-primary), the leader with the lock"
-  // What a person should know and `status` shows, as long as it lasts: whole sentences that name the next command.
-  std::vector<std::string> warnings;
+  model::Conditions conditions;  // what `status` shows, as long as it lasts
   Situation situation = Situation::waits_for_etcd;
   HookOrders hooks;
-  std::vector<std::string> problems{};  // like warnings, but the cluster is not healthy
 };
 
 }  // namespace pgdba::ha

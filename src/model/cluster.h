@@ -234,6 +234,7 @@ struct Switchover {
   Term term = 0;
   bool handover = false;  // postgres of `from` died or its agent stops: nothing to drain
   bool refused = false;   // aborted before it began: nothing was drained or stopped
+  bool blocked = false;   // aborted because transactions stayed open
   int64_t hold_ms = 0;  // poolers hold for this long from the moment they see the key
   int64_t notice_ms = 0;  // the first of these, in which they still serve their clients and connect to `to`
   std::optional<Lsn> shutdown_lsn;  // end of the shutdown checkpoint record, in state stopped

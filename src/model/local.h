@@ -71,12 +71,6 @@ inline constexpr const char* kRemoteStandby = "a remote standby";
 inline bool is_remote_source(const std::string& name) {
   return name == kRemotePrimary || name == kRemoteStandby;
 }
-// A warning of the leader, which the command that requested the promotion repeats.
-inline constexpr const char* kPromotedWithoutArchive =
-    "the cluster was promoted without reaching the end of its archive, so commits may be missing; see the agent's log";
-// A problem of a paused member, for which `cluster resume` asks for confirmation.
-inline constexpr const char* kPromotedInStandbyCluster =
-    "PostgreSQL was promoted outside pgdba and accepts writes in a standby cluster; pgdba cluster resume stops it";
 
 // What this node's PostgreSQL is meant to be configured as, beside the parameters that come from the dynamic
 // configuration. ApplyConfig writes all of it; `loaded` in LocalPg tells what the running server has taken.

@@ -10,9 +10,6 @@
 
 namespace pgdba::model {
 
-// The beginning of a replica's warning, which a switchover repeats.
-inline constexpr const char* kSlotNotCopied = "has no copy of the logical slot";
-
 // A slot's properties other than its name.
 struct SlotKind {
   bool logical = false;

@@ -18,14 +18,6 @@ bool stopped_responding(const Sight& earlier, const MemberSight& member) {
   return !member.status && before != nullptr && before->status;
 }
 
-bool is_unlocked_primary(const Sight& status, const MemberSight& member) {
-  if (status.leader == member.name) return false;
-  if (member.status) return member.status->role == model::Role::primary && member.status->state == model::PgState::running;
-  // The key of a member that was promoted by hand shows only its new timeline.
-  const MemberSight* leader = status.leader_sight();
-  return leader != nullptr && leader->timeline && member.timeline > leader->timeline;
-}
-
 ClusterAction::ClusterAction(Context& c, std::shared_ptr<const Deployment> found)
     : context(c), deployment(std::move(found)), target(deployment->target()), rest(c.loop, target.credentials, target.tls) {
   act.emplace(deployment->identity());
@@ -105,6 +97,26 @@ Outcome<std::string> ClusterAction::fetch_config() {
   if (!answer) return std::unexpected(answer.error());
   if (answer->status != 200) return give_up(Exit::failed, client::message_of(*answer), status_command());
   return answer->body;
+}
+
+Failure ClusterAction::failure_of(const model::Condition& refusal) const {
+  const std::string next = model::next_command(refusal, target.flag());
+  return {Exit::refused, refusal.text, next.empty() ? status_command() : next, refusal.code};
+}
+
+Outcome<model::Conditions> ClusterAction::check(const wire::Action& action) const {
+  for (const std::string& name : action.members) {
+    if (auto known = member(name); !known) return std::unexpected(known.error());
+  }
+  wire::ActionVerdict verdict = wire::check_action(before, action);
+  if (!verdict.refusals.empty()) return std::unexpected(failure_of(verdict.refusals.front()));
+  return std::move(verdict.warnings);
+}
+
+Outcome<model::Conditions> ClusterAction::check_and_warn(const wire::Action& action) const {
+  auto warnings = check(action);
+  for (const model::Condition& warning : warnings.value_or(model::Conditions())) progress().warn(warning.text);
+  return warnings;
 }
 
 void ClusterAction::say_if_strict_mode_is_suspended() {

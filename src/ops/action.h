@@ -11,6 +11,7 @@
 #include "ops/operations.h"
 #include "ops/types.h"
 #include "os/identity.h"
+#include "wire/action_checks.h"
 
 namespace pgdba::ops {
 
@@ -39,6 +40,11 @@ class ClusterAction {
   Outcome<net::Response> send(const std::string& endpoint, const std::string& method, const std::string& path,
                               const std::string& body, Duration patience);
   Outcome<std::string> fetch_config();  // the dynamic configuration, as JSON
+  // Runs the checks on `before`, and fails with the refusal.
+  [[nodiscard]] Outcome<model::Conditions> check(const wire::Action& action) const;
+  // The same, and shows the warnings.
+  Outcome<model::Conditions> check_and_warn(const wire::Action& action) const;
+  [[nodiscard]] Failure failure_of(const model::Condition& refusal) const;
   void say_if_strict_mode_is_suspended();  // after a recovery, a restore or a promotion
   // Repeats the request while it conflicts with another change, which the agents also make themselves.
   Outcome<net::Response> patch_config(const std::string& patch);
@@ -51,8 +57,6 @@ class ClusterAction {
 
 // Whether the member's agent responded in `earlier`, but does not now.
 bool stopped_responding(const Sight& earlier, const MemberSight& member);
-// Whether the member runs as a primary without the leader lock, which is possible while the cluster is paused.
-bool is_unlocked_primary(const Sight& status, const MemberSight& member);
 
 // 0.42 s in words for the end of a line: "; writes were unavailable for 0.42 s". Empty when it is not known.
 std::string gap_text(const client::WriteProbe* probe);

@@ -65,11 +65,4 @@ ConfigVerdict check_config(ClusterAction& action, const std::vector<std::string>
   return {with_member_names(errors), with_member_names(warnings)};
 }
 
-Outcome<void> check_restartable(ClusterAction& action, const std::vector<std::string>& members) {
-  const ConfigVerdict verdict = check_config(action, members, "");
-  if (verdict.errors.empty()) return {};
-  return give_up(Exit::refused, "no member was restarted: " + join(verdict.errors, "; "),
-                 "pgdba doctor" + action.target.flag());
-}
-
 }  // namespace pgdba::ops

@@ -17,7 +17,4 @@ struct ConfigVerdict {
 // `config`: a complete dynamic configuration; empty: the current one.
 ConfigVerdict check_config(ClusterAction& action, const std::vector<std::string>& members, const std::string& config);
 
-// Refuses if one of the members would not come back from a restart.
-Outcome<void> check_restartable(ClusterAction& action, const std::vector<std::string>& members);
-
 }  // namespace pgdba::ops

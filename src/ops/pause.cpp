@@ -4,31 +4,15 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "model/local.h"
 #include "ops/action.h"
 
 namespace pgdba::ops {
 
 namespace {
 
-Outcome<void> confirm_resume(Progress& progress, const Sight& sight) {
-  if (const MemberSight* leader = sight.leader_sight();
-      leader != nullptr && leader->status && leader->status->pgdba &&
-      std::ranges::count(leader->status->pgdba->problems, model::kPromotedInStandbyCluster) > 0) {
-    progress.warn(fmt::format("the standby leader {} was promoted; resuming stops it, and can discard its writes", leader->name));
-    return progress.confirm("Resume anyway?");
-  }
-  std::vector<std::string> unlocked;
-  for (const MemberSight& member : sight.members) {
-    if (is_unlocked_primary(sight, member)) unlocked.push_back(member.name);
-  }
-  if (unlocked.empty()) {
-    if (!sight.leader) progress.warn("there is no leader; if the last primary still runs without its agent, start that agent");
-    return {};
-  }
-  progress.warn(fmt::format("running as a primary without the leader lock: {}; resuming stops such a server, and can discard its writes",
-                            join(unlocked, ", ")));
-  return progress.confirm("Resume anyway?");
+Outcome<void> confirm_resume(Progress& progress, const model::Conditions& warnings) {
+  const bool discards = model::has(warnings, "resume_stops_primary") || model::has(warnings, "resume_stops_standby_leader");
+  return discards ? progress.confirm("Resume anyway?") : Outcome<void>();
 }
 
 }  // namespace
@@ -47,12 +31,14 @@ Done pause(Context& context, const PauseOptions& options) {
     progress.say(options.pause ? "already paused; nothing was changed" : "not paused; nothing was changed");
     return Exit::done;
   }
+  const auto warnings = action.check_and_warn({options.pause ? wire::Action::Kind::pause : wire::Action::Kind::resume});
+  if (!warnings) return std::unexpected(warnings.error());
   if (progress.dry_run()) {
     progress.plan(options.pause ? "would pause: no automatic failover until `pgdba cluster resume`\n"
                                 : "would resume automatic failover\n");
     return Exit::done;
   }
-  if (auto sure = options.pause ? Outcome<void>() : confirm_resume(progress, action.before); !sure) return std::unexpected(sure.error());
+  if (auto sure = confirm_resume(progress, *warnings); !sure) return std::unexpected(sure.error());
   auto answer = action.patch_config(options.pause ? R"({"pause": true})" : R"({"pause": null})");
   if (!answer) return std::unexpected(answer.error());
   if (answer->status >= 300) return give_up(Exit::failed, client::message_of(*answer), action.status_command());

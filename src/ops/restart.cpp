@@ -28,12 +28,6 @@ std::vector<std::string> unlocked_primaries(const Sight& status, std::vector<std
   return names;
 }
 
-void warn_of_unlocked_primaries(ClusterAction& action, const std::vector<std::string>& names, std::string_view consequence) {
-  action.confirmed_primaries = unlocked_primaries(action.before, names);
-  for (const std::string& name : action.confirmed_primaries)
-    action.progress().warn(fmt::format("{} runs as a primary without the leader lock: {}", name, consequence));
-}
-
 Outcome<std::vector<std::string>> chosen(const ClusterAction& action, const MembersOptions& options,
                                          bool all_by_default) {
   if (options.members.empty() && options.role.empty() && !options.pending && !all_by_default) {
@@ -98,7 +92,7 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
   BootTime deadline = action.context.loop.after(from_seconds(options.timeout_s));
   const auto is_back = [&](const Sight& sight) {
     const MemberSight* member = sight.find(name);
-    return back_in(sight, name) && member->status->postmaster_start_time && member->status->postmaster_start_time != started;
+    return is_in_service(sight, name) && member->status->postmaster_start_time && member->status->postmaster_start_time != started;
   };
   wire::RestartRequest request;
   // The agent checks the role again, because the member may have been promoted since it was selected.
@@ -110,7 +104,7 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
   auto answer = action.send(*endpoint, "POST", "/restart", wire::format_restart_request(request), timeout + kCancellationDelay);
   const std::string message = answer ? client::message_of(*answer) : "";
   const std::string timed_out = fmt::format("{} did not restart within {:g} s", name, options.timeout_s);
-  const bool dropped = message.ends_with("will not be retried");
+  const bool dropped = answer && client::has_code(*answer, "restart_expired");
   if (dropped && has_kept_running(action, name))
     return give_up(Exit::timed_out, timed_out + "; the restart was canceled", "restart the remaining members with a longer --timeout");
   if (dropped || ((!answer || message == "postgres is still starting") && action.context.loop.now() >= deadline))
@@ -174,7 +168,7 @@ Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, c
   if (answer->status >= 300) {
     // A clone that fails at once has the same HTTP status as a refusal, but the data is already deleted.
     const std::string message = client::message_of(*answer);
-    return give_up(message.starts_with("reinitialize failed") ? Exit::failed : Exit::refused, fmt::format("{}: {}", name, message), action.status_command());
+    return give_up(client::has_code(*answer, "clone_failed") ? Exit::failed : Exit::refused, fmt::format("{}: {}", name, message), action.status_command());
   }
   // Its data directory is another one when PostgreSQL runs again and was started anew.
   std::string told;
@@ -184,7 +178,7 @@ Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, c
         if (member != nullptr && !member->replicates() && std::exchange(told, member->state) != member->state) {
           action.context.progress.phase(fmt::format("{} is {}", name, told));
         }
-        return back_in(sight, name) && member->status->postmaster_start_time &&
+        return is_in_service(sight, name) && member->status->postmaster_start_time &&
                member->status->postmaster_start_time != started;
       },
       deadline);
@@ -321,17 +315,6 @@ void warn_of_omitted_members(ClusterAction& action, const std::vector<std::strin
                                      join(omitted, ", "), action.target.flag()));
 }
 
-// With one replica away already, the restart of another one may leave the leader without any.
-void warn_of_missing(ClusterAction& action, const std::vector<std::string>& names) {
-  if (action.before.standby_cluster()) return;
-  for (const MemberSight& member : action.before.members) {
-    if (member.name == action.before.leader || back_in(action.before, member.name) || names == std::vector{member.name}) continue;
-    if (!action.before.leader && is_unlocked_primary(action.before, member)) continue;
-    const std::string state = member.state == "running" ? "not streaming" : member.state;
-    action.progress().warn(fmt::format("{} is {}: writes may have to wait while another member restarts", member.name, state));
-  }
-}
-
 // Settings may have changed again, or a standby may have restarted before it replayed a lowered value.
 Outcome<void> check_none_pending(ClusterAction& action) {
   std::vector<std::string> names;
@@ -406,10 +389,9 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
     questions.push_back(fmt::format("Restart {} with the installed pgdba?", updates.describe_services()));
   }
   if (!names->empty()) {
-    if (auto able = check_restartable(action, *names); !able) return std::unexpected(able.error());
-    warn_of_missing(action, *names);
-    warn_of_unlocked_primaries(action, *names, action.before.leader ? "its writes will be lost" :
-                               "it will not accept writes after the restart, and may lose some if another member becomes the leader");
+    const wire::Action planned{.kind = wire::Action::Kind::restart, .members = *names, .setting_errors = check_config(action, *names, "").errors};
+    if (auto warnings = action.check_and_warn(planned); !warnings) return std::unexpected(warnings.error());
+    action.confirmed_primaries = unlocked_primaries(action.before, *names);
     RestartPlan plan = plan_restart(action.before, *names, options.pending);
     if (options.pending || !plan.leader.empty()) warn_of_omitted_members(action, *names);
     if (const std::string risk = plan.hand_over ? unlogged_rows_at_risk(action) : ""; !risk.empty()) {
@@ -466,17 +448,7 @@ Done reinit(Context& context, const MembersOptions& options) {
   auto names = chosen(action, options, false);
   if (!names) return std::unexpected(names.error());
   const bool from_remote = action.before.standby_cluster() && names->size() == 1 && action.before.leader == names->front();
-  if (from_remote && !options.force)
-    return give_up(Exit::refused, fmt::format("{} is the standby leader, so it would be cloned from the remote primary", names->front()),
-                   "the same command with --force");
-  for (const std::string& name : *names) {
-    if (action.before.leader == name && !from_remote)
-      return give_up(Exit::refused, fmt::format("{} is the leader and cannot be reinitialized", name),
-                     fmt::format("pgdba cluster switchover{}, then reinit", action.target.flag()));
-  }
-  if (!action.before.leader_answers && !from_remote)
-    return give_up(Exit::refused, "there is no running leader to clone from", action.status_command());
-  warn_of_unlocked_primaries(action, *names, "its writes will be lost");
+  if (auto warnings = action.check_and_warn({wire::Action::Kind::reinitialize, *names, options.force}); !warnings) return std::unexpected(warnings.error());
   if (context.progress.dry_run()) {
     context.progress.plan(
         fmt::format("would delete the data of {} and clone it from the {}\n", join(*names, ", "), from_remote ? "remote primary" : "cluster"));

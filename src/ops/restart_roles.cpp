@@ -46,8 +46,7 @@ Outcome<void> check_role_before_restart(ClusterAction& action, const MembersOpti
     action.progress().say(fmt::format("checking the role of {}, because the cluster is paused", name));
     if (const MemberSight* member = status.find(name);
         member != nullptr && member->status && defers_restart(action, *member))
-      return refuse(Exit::refused, "the cluster is paused and has no leader",
-                    "pgdba cluster resume" + action.target.flag());
+      return std::unexpected(action.failure_of(model::condition("restart_in_pause", name)));
     std::this_thread::sleep_for(kRoleReportDelay);
     status = action.look_again();
     const MemberSight* member = status.find(name);

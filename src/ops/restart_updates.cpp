@@ -24,12 +24,6 @@ void mark_outdated_members(const deploy::ProgramSurvey& survey, Sight& status) {
 
 }  // namespace
 
-bool back_in(const Sight& status, const std::string& name) {
-  const MemberSight* member = status.find(name);
-  if (!member || !member->status) return false;
-  return status.leader == name ? status.leader_answers : member->replicates();
-}
-
 void mark_outdated_postgres(ClusterAction& action) {
   deploy::ProgramSurvey survey;
   deploy::survey_members(action.rest, action.before, kProgramSurveyTimeout, survey);
@@ -114,7 +108,7 @@ Outcome<void> PendingUpdates::wait_until_current(const wire::ProgramState& progr
     const auto* entry = survey_.find(program.host, program.program);
     const bool current = entry != nullptr && !entry->state.outdated;
     // Only a status that is newer than the survey is certain to come from the new process.
-    if (current && (!rejoins || back_in(action_.look_again(), program.host))) return {};
+    if (current && (!rejoins || is_in_service(action_.look_again(), program.host))) return {};
     if (!wait.more())
       return give_up(
           Exit::timed_out,
@@ -126,7 +120,7 @@ Outcome<void> PendingUpdates::wait_until_current(const wire::ProgramState& progr
 Outcome<void> PendingUpdates::restart_services() {
   for (const auto& service : services_) {
     refresh();
-    const bool rejoins = service.state.program == "agent" && back_in(action_.before, service.state.host);
+    const bool rejoins = service.state.program == "agent" && is_in_service(action_.before, service.state.host);
     auto done = request_restart(service).and_then([&] { return wait_until_current(service.state, rejoins); });
     if (!done && &service != &services_.front()) done.error().exit = Exit::partly;
     if (!done) return done;

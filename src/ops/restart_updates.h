@@ -12,8 +12,6 @@ struct RestartReport {
 };
 Done restart_with_report(Context& context, const MembersOptions& options, RestartReport& report);
 
-bool back_in(const Sight& status, const std::string& name);
-
 // In action.before, marks the members whose PostgreSQL is outdated as having a pending restart.
 void mark_outdated_postgres(ClusterAction& action);
 

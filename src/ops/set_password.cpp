@@ -65,8 +65,8 @@ Outcome<void> verify_new_password(ClusterAction& action, const std::string& role
 
 bool reports_password_of(const MemberSight& member, const std::string& role) {
   if (!member.status || !member.status->pgdba) return false;
-  return std::ranges::any_of(member.status->pgdba->problems, [&](const std::string& problem) {
-    return problem.find("set-password " + role + " ") != std::string::npos;
+  return std::ranges::any_of(member.status->pgdba->conditions, [&](const model::Condition& condition) {
+    return condition.is("password_outdated") && condition.field("role") == role;
   });
 }
 

@@ -82,10 +82,7 @@ void await_last_segment(ClusterAction& action) {
   if (!reading || !reading->config.standby_cluster || !reading->config.standby_cluster->conn_urls.empty()) return;
   const auto started = action.wait_until([](const Sight& status) { return status.leader_answers; },
                                          action.context.loop.after(kLastSegmentTimeout));
-  const auto is_about_archiving = [](const std::string& warning) {
-    return warning.find("not archived yet") != std::string::npos;
-  };
-  if (started && std::ranges::none_of(started->warnings, is_about_archiving)) return;
+  if (started && !model::has(started->conditions, "wal_not_archived")) return;
   action.progress().warn("the last WAL may not be archived yet; before you promote the other cluster, check: " +
                          action.status_command());
 }
@@ -172,8 +169,8 @@ Outcome<RoleChange> check_role_change(ClusterAction& action, const std::string& 
 }
 
 void warn_of_abandoned_archive(const ClusterAction& action, const Sight& status) {
-  for (const std::string& warning : status.warnings) {
-    if (warning.ends_with(model::kPromotedWithoutArchive)) action.progress().warn(warning);
+  for (const model::Condition& condition : status.conditions) {
+    if (condition.is("promoted_without_archive")) action.progress().warn(condition.text);
   }
 }
 

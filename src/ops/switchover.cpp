@@ -4,10 +4,7 @@
 
 #include <algorithm>
 
-#include "base/human.h"
 #include "base/text.h"
-#include "model/slots.h"
-#include "model/tags.h"
 #include "ops/move.h"
 #include "ops/unlogged_tables.h"
 #include "wire/patroni_rest.h"
@@ -16,103 +13,15 @@ namespace pgdba::ops {
 
 namespace {
 
-// Without synchronous replication only this bounds what a new leader may lack; Patroni's default of the setting.
-constexpr uint64_t kFarBehind = 1048576;
-
-bool sync_mode(const Sight& sight) {
-  for (const MemberSight& member : sight.members) {
-    if (member.in_sync()) return true;
-  }
-  return false;
-}
-
-// Why this member should not lead now; empty: it can.
-std::string objection(const Sight& sight, const MemberSight& candidate) {
-  if (!candidate.status && candidate.state == "streaming") return fmt::format("the agent of {} was not reached", candidate.name);
-  if (!candidate.status) return fmt::format("{} is {}", candidate.name, candidate.state);
-  if (candidate.status->tags.nofailover) return fmt::format("{} has the tag nofailover", candidate.name);
-  if (!candidate.status->tags.may_lead()) return fmt::format("{} has a failover_priority below 1", candidate.name);
-  if (!candidate.status->replica) return fmt::format("PostgreSQL on {} is {}", candidate.name, candidate.state);
-  // Who streams comes to the leader's timeline, and gets the rest when writes stop; the leader judges whether it would in time.
-  const MemberSight* leader = sight.leader_sight();
-  if (!leader || candidate.state == "streaming") return {};
-  if (leader->timeline && candidate.timeline && *candidate.timeline < *leader->timeline) {
-    return fmt::format("{} is on timeline {}, the leader on {}", candidate.name, *candidate.timeline,
-                       *leader->timeline);
-  }
-  if (candidate.lag_bytes.value_or(0) > kFarBehind) {
-    return fmt::format("{} is {} ({} bytes) behind {}", candidate.name, human_bytes(*candidate.lag_bytes),
-                       *candidate.lag_bytes, leader->name);
-  }
-  return {};
-}
-
-// What a forced leader would lack, in words.
-std::string possible_loss(const Sight& sight, const MemberSight& candidate) {
-  if (!candidate.received) return fmt::format("{} has not reported a WAL position", candidate.name);
-  for (const MemberSight& other : sight.members) {
-    std::optional<Lsn> theirs =
-        other.status && other.status->primary ? std::optional(other.status->primary->location) : other.received;
-    if (other.name != candidate.name && theirs && *theirs > *candidate.received) {
-      return fmt::format("{} has received WAL up to {}, {} up to {}: {} more bytes", candidate.name,
-                         format_lsn(*candidate.received), other.name, format_lsn(*theirs),
-                         lag_bytes(*theirs, *candidate.received));
-    }
-  }
-  return {};
-}
-
-Outcome<void> check_leader(const ClusterAction& action, const MoveOptions& options) {
-  if (options.failover || action.before.leader) return {};
-  return give_up(Exit::refused,
-                 "there is no leader to switch over from; check the status for missing members, or force a leader",
-                 fmt::format("pgdba cluster recover{} --dry-run", action.target.flag()));
+wire::Action action_of(const MoveOptions& options) {
+  wire::Action out{options.failover ? wire::Action::Kind::failover : wire::Action::Kind::switchover};
+  if (!options.candidate.empty()) out.members = {options.candidate};
+  out.force = options.allow_data_loss;
+  return out;
 }
 
 Outcome<void> check_safe(const ClusterAction& action, const MoveOptions& options) {
-  const Sight& before = action.before;
-  const char* verb = options.failover ? "failover" : "switchover";
-  if (!options.candidate.empty()) {
-    auto candidate = action.member(options.candidate);
-    if (!candidate) return std::unexpected(candidate.error());
-    if (before.leader == options.candidate)
-      return give_up(Exit::refused, fmt::format("{} is already the leader", options.candidate),
-                     action.status_command());
-    std::string why = objection(before, **candidate);
-    if (options.failover && !why.empty() && options.allow_data_loss && (*candidate)->status) why.clear();
-    if (!why.empty())
-      return give_up(Exit::refused, fmt::format("{} to {}: {}", verb, options.candidate, why), action.status_command());
-    // A cascaded candidate connects to the leader and receives all WAL before it takes over.
-    if (!options.failover && !model::replicates_from((*candidate)->status->tags).empty()) return {};
-    bool outside = sync_mode(before) && !(*candidate)->in_sync();
-    if (outside && !options.failover) {
-      return give_up(
-          Exit::refused,
-          fmt::format("{} is not in the synchronous set, so it may lack acknowledged writes", options.candidate),
-          "a candidate whose SYNC is quorum or sync: " + action.status_command());
-    }
-    std::string loss = options.failover && !before.leader_answers ? possible_loss(before, **candidate) : std::string();
-    if ((outside || !loss.empty()) && !options.allow_data_loss) {
-      std::string reason =
-          outside ? fmt::format("{} is not in the synchronous set and may lack acknowledged writes", options.candidate)
-                  : loss;
-      return give_up(Exit::refused, "failover would lose data: " + reason,
-                     "another candidate, or the same command with --allow-data-loss");
-    }
-    return {};
-  }
-  std::vector<std::string> reasons;
-  for (const MemberSight& member : before.members) {
-    if (member.name == before.leader) continue;
-    std::string why = objection(before, member);
-    if (why.empty() && sync_mode(before) && !member.in_sync()) why = member.name + " is not in the synchronous set";
-    if (why.empty()) return {};
-    reasons.push_back(why);
-  }
-  return give_up(
-      Exit::refused,
-      fmt::format("no member can take over: {}", reasons.empty() ? "there are no other members" : join(reasons, "; ")),
-      action.status_command());
+  return action.check(action_of(options)).transform([](const model::Conditions&) {});
 }
 
 // The member's message is quoted only if it reports a failure: it can report success as soon as the lock has moved,
@@ -128,32 +37,20 @@ Failure move_failure(ClusterAction& action, const MoveOptions& options, const Ou
     const std::string message = client::message_of(*answer);
     if (message == wire::switchover_not_written().text)
       return {exit, message + ": etcd is unavailable, slow or full, and a delayed request can still take effect", action.status_command()};
-    const bool blocked = message.find("transactions were still open") != std::string::npos;
+    const bool blocked = client::has_code(*answer, "open_transactions");
     if (!blocked || options.failover || options.terminate_clients) return {exit, message, action.status_command()};
     return {exit, message,
             fmt::format("pgdba cluster switchover{}{} --terminate-clients", action.target.flag(),
-                        options.candidate.empty() ? "" : " --candidate " + options.candidate)};
+                        options.candidate.empty() ? "" : " --candidate " + options.candidate),
+            std::string(model::Code("open_transactions").name())};
   }
   const Sight sight = action.look_again();
   const std::string state = sight.leader && sight.leader == action.before.leader ? *sight.leader + " is the leader again"
                                                                                  : "no new primary accepts writes yet";
   return {exit,
           fmt::format("the {} did not complete: {}{}{}", options.failover ? "failover" : "switchover", state,
-                      sight.problems.empty() ? "" : "; ", join(sight.problems, "; ")),
+                      sight.problems().empty() ? "" : "; ", join(sight.problems(), "; ")),
           "pgdba doctor" + action.target.flag()};
-}
-
-void warn_of_unready_members(ClusterAction& action, const std::string& candidate) {
-  for (const MemberSight& member : action.before.members) {
-    if (!member.status || !member.status->pgdba) continue;
-    const wire::PgdbaStatus& status = *member.status->pgdba;
-    if (member.name == action.before.leader && status.bad_setting && !action.before.standby_cluster())
-      action.progress().warn(fmt::format("{} may not rejoin as a replica: {}", member.name, status.bad_setting->text));
-    if (!candidate.empty() && member.name != candidate) continue;
-    for (const std::string& warning : status.warnings) {
-      if (warning.starts_with(model::kSlotNotCopied)) action.progress().warn(fmt::format("{} {}", member.name, warning));
-    }
-  }
 }
 
 }  // namespace
@@ -165,7 +62,7 @@ Outcome<void> check_safe_soon(ClusterAction& action, const MoveOptions& options)
     });
   };
   auto safe = check_safe(action, options);
-  if (safe || options.failover || !coming(action.before)) return safe;
+  if (safe || options.failover || !action.before.leader || !coming(action.before)) return safe;
   (void)action.wait_until(
       [&](const Sight& sight) {
         action.before = sight;
@@ -186,10 +83,10 @@ Outcome<LeaderChange> move_leader(Context& context, const MoveOptions& options) 
         Exit::usage, "failover needs --candidate MEMBER",
         fmt::format("pgdba cluster failover{} --candidate {}", action.target.flag(),
                     before.members.size() > 1 ? before.members.back().name : "MEMBER"));
-  if (auto leads = check_leader(action, options); !leads) return std::unexpected(leads.error());
   if (auto safe = check_safe_soon(action, options); !safe) return std::unexpected(safe.error());
-  if (!options.failover) warn_of_unlogged_tables(action);
-  warn_of_unready_members(action, options.candidate);
+  wire::Action planned = action_of(options);
+  if (wire::empties_unlogged_tables(before, planned)) planned.unlogged_tables = unlogged_tables(action);
+  if (auto warnings = action.check_and_warn(planned); !warnings) return std::unexpected(warnings.error());
   std::string to = options.candidate.empty() ? "the best replica" : options.candidate;
   std::string from = before.leader.value_or("nobody");
   if (progress.dry_run()) {
@@ -211,7 +108,7 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
   Progress& progress = context.progress;
   const Sight& before = action.before;
   // It may have gone since it was looked at last.
-  if (auto leads = check_leader(action, options); !leads) return std::unexpected(leads.error());
+  if (!options.failover && !before.leader) return std::unexpected(action.failure_of(model::condition("switchover_without_leader")));
   const std::string from = before.leader.value_or("nobody");
   auto probe = before.standby_cluster() ? nullptr : action.deployment->start_write_probe();
   wire::SwitchoverRequest request;
@@ -226,6 +123,7 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
   // The member waits for less time than --timeout allows.
   if (answer && wire::is_switchover_status_unknown(client::message_of(*answer))) answer = give_up(Exit::timed_out, client::message_of(*answer));
   if (!answer && answer.error().exit != Exit::timed_out) return std::unexpected(answer.error());
+  if (answer && client::has_code(*answer, "paused_without_primary")) return std::unexpected(action.failure_of(model::condition("paused_without_primary")));
   if (answer && answer->status >= 400 && answer->status < 500) {
     const bool wants_name = before.pause && options.candidate.empty();
     return give_up(Exit::refused, client::message_of(*answer),

@@ -5,21 +5,14 @@
 #include <algorithm>
 #include <ranges>
 
-#include "base/text.h"
 #include "ops/diagnosis/ask_postgres.h"
 
 namespace pgdba::ops {
 
 namespace {
 
-constexpr size_t kUnloggedTablesShown = 5;
 constexpr Duration kUnloggedLookup = 3s;
 constexpr Duration kUnloggedRowsLookup = 30s;
-constexpr const char* kDatabasesQuery =
-    "SELECT datname AS name FROM pg_database WHERE datname <> 'template0' AND datconnlimit <> -2 "
-    "ORDER BY NOT datallowconn, 1";
-constexpr std::string_view kUnloggedQuery =
-    "SELECT oid::regclass AS name FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r' ORDER BY oid";
 
 // Runs queries that return a column `name` in the databases of the leader, within one deadline.
 class LeaderDatabases {
@@ -54,12 +47,12 @@ class LeaderDatabases {
 
 // Stops at the first database that brings the result to `enough` tables.
 Result<std::vector<std::string>> find_unlogged_tables(LeaderDatabases leader, bool only_with_rows, size_t enough) {
-  auto databases = leader.names({kDatabasesQuery});
+  auto databases = leader.names({std::string(wire::kDatabasesQuery)});
   if (!databases) return databases;
   std::vector<std::string> tables;
   for (const std::string& database : *databases) {
     leader.use(database);
-    auto found = leader.names({std::string(kUnloggedQuery)});
+    auto found = leader.names({std::string(wire::kUnloggedTablesQuery)});
     if (found && !found->empty() && only_with_rows) {
       std::vector<std::string> probes;
       for (const std::string& table : *found)
@@ -82,15 +75,8 @@ std::string unlogged_rows_at_risk(ClusterAction& action) {
   return tables->empty() ? "" : "it would empty the unlogged table " + tables->front();
 }
 
-void warn_of_unlogged_tables(ClusterAction& action) {
-  if (!action.before.leader_answers || action.before.standby_cluster()) return;
-  auto tables = find_unlogged_tables(LeaderDatabases(action, kUnloggedLookup), false, kUnloggedTablesShown + 1);
-  if (!tables) return action.progress().say("unlogged tables will be emptied; could not check whether there are any");
-  if (tables->empty()) return;
-  const bool more = tables->size() > kUnloggedTablesShown;
-  if (more) tables->resize(kUnloggedTablesShown);
-  action.progress().warn(fmt::format("a change of the primary empties the unlogged tables: {}{}", join(*tables, ", "),
-                                     more ? ", and others" : ""));
+Result<std::vector<std::string>> unlogged_tables(ClusterAction& action) {
+  return find_unlogged_tables(LeaderDatabases(action, kUnloggedLookup), false, wire::kUnloggedTablesShown + 1);
 }
 
 }  // namespace pgdba::ops

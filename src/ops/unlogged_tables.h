@@ -2,13 +2,14 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "ops/action.h"
 
 namespace pgdba::ops {
 
-// Names those on the leader, or reports that they could not be looked up. Takes at most a few seconds.
-void warn_of_unlogged_tables(ClusterAction& action);
+// The first few on the leader, as DATABASE.TABLE. Takes at most a few seconds.
+Result<std::vector<std::string>> unlogged_tables(ClusterAction& action);
 
 // Why a switchover could lose rows of unlogged tables on the leader. Empty if it is known that there are none.
 std::string unlogged_rows_at_risk(ClusterAction& action);

@@ -202,7 +202,7 @@ Outcome<void> Action::watch_return(const std::vector<std::string>& names) {
   if (waiting.empty()) return {};
   return give_up(Exit::timed_out,
                  fmt::format("{} started, but did not rejoin within {:.0f} s: {}", join(waiting, ", "), options_.timeout_s,
-                             join(full.sight.problems, "; ")),
+                             join(full.sight.problems(), "; ")),
                  fmt::format("pgdba status{0}   pgdba logs{0} {1}", target_.flag(), waiting.front()));
 }
 

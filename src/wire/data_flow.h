@@ -6,8 +6,8 @@
 #include <chrono>
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
-#include <string_view>
 
 namespace pgdba::wire {
 
@@ -20,6 +20,9 @@ struct DataFlow {
   // For this standby and for the members that stream from this server: how long the flush position has not moved while
   // the source was ahead. Shorter times than kStalledAfter are left out.
   std::map<std::string, int64_t> stalled_ms;
+  // Of a standby: how long it has known of the oldest WAL that it has not replayed. Absent: since before the agent
+  // began to measure.
+  std::optional<int64_t> replay_lag_ms;
 
   // The rest applies to a primary.
   int64_t standby_wait_ms = 0;     // the longest current wait of a commit for a synchronous standby
@@ -28,8 +31,5 @@ struct DataFlow {
   bool commits_alone = false;      // meanwhile, commits do not wait for one
   bool operator==(const DataFlow&) const = default;
 };
-
-// Part of the problem that an agent reports for a full disk. The disk check of `status` and `doctor` replaces it.
-inline constexpr std::string_view kDiskIsFull = " disk is full (";
 
 }  // namespace pgdba::wire

@@ -1,7 +1,5 @@
 #include "wire/flow_problems.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <cstdint>
 #include <map>
@@ -46,12 +44,10 @@ Stall stall_of(const Sight& status, const MemberSight& member) {
   return out;
 }
 
-void add_commit_problems(const MemberSight& primary, const DataFlow& flow, std::vector<FlowProblem>& out) {
+void add_commit_problems(const MemberSight& primary, const DataFlow& flow, model::Conditions& out) {
   const auto add = [&](int64_t ms, const char* awaited) {
     if (ms < kCommitsHangAfter.count()) return;
-    out.push_back(
-        {FlowProblem::Kind::commits, primary.name,
-         fmt::format("commits on {} have waited {} for {}", primary.name, human_seconds(seconds_of_ms(ms)), awaited)});
+    out.push_back(model::condition("commits_waiting", primary.name, human_seconds(seconds_of_ms(ms)), awaited));
   };
   add(flow.standby_wait_ms, "a synchronous standby");
   add(flow.disk_wait_ms, "its disk");
@@ -95,26 +91,23 @@ std::vector<std::string> members_in_a_circle(const Sight& status) {
   return out;
 }
 
-std::vector<FlowProblem> find_flow_problems(const Sight& status) {
-  std::vector<FlowProblem> out;
+model::Conditions find_flow_problems(const Sight& status) {
+  model::Conditions out;
   if (const MemberSight* leader = status.leader_sight(); leader != nullptr && leader->flow() != nullptr) {
     const DataFlow& flow = *leader->flow();
     add_commit_problems(*leader, flow, out);
     if (flow.no_sync_standby_ms >= kSyncStandbyDue.count() && has_sync_candidate(status)) {
-      out.push_back({FlowProblem::Kind::sync, "",
-                     flow.commits_alone
-                         ? "no synchronous standby: acknowledged writes are currently stored on one disk only"
-                         : "no synchronous standby: commits cannot be acknowledged"});
+      out.push_back(model::condition("no_sync_standby",
+                                     flow.commits_alone ? "acknowledged writes are currently stored on one disk only"
+                                                        : "commits cannot be acknowledged"));
     }
   }
   for (const MemberSight& member : status.members) {
     // Any other state is a problem already.
     if (!member.stalled() || member.state != "streaming") continue;
     const Stall stall = stall_of(status, member);
-    out.push_back({FlowProblem::Kind::stalled, member.name,
-                   fmt::format("{} is stalled: it has flushed no WAL for {} although {} is ahead; check its disk, and "
-                               "the network and MTU between them",
-                               member.name, human_seconds(seconds_of_ms(stall.ms)), stall.source)});
+    out.push_back(
+        model::condition("replica_stalled", member.name, human_seconds(seconds_of_ms(stall.ms)), stall.source));
   }
   return out;
 }

@@ -19,6 +19,8 @@ struct Metric {
 inline constexpr Metric kAgentMetrics[] = {
     {"pgdba_term", "gauge", "", "Newest term that this member has seen"},
     {"pgdba_situation", "gauge", "situation", "Always 1; the label is the current state of the agent"},
+    {"pgdba_condition", "gauge", "code, severity",
+     "Number of the cluster's current conditions with this code, as this member observes them; absent if none"},
     {"pgdba_support_seconds", "gauge", "", "Remaining replica lease of the leader; absent where it does not apply"},
     {"pgdba_lock_seconds", "gauge", "", "Remaining confirmed validity of the leader lock; 0 on other members"},
     {"pgdba_frozen", "gauge", "", "1 while this member is frozen for an election and acknowledges no WAL"},

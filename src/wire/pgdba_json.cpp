@@ -217,6 +217,7 @@ Result<model::Switchover> parse_switchover(std::string_view text) {
     s.term = f.integer("term");
     s.handover = f.boolean("handover");
     s.refused = f.boolean("refused");
+    s.blocked = f.boolean("blocked");
     s.hold_ms = f.integer("hold_ms");
     s.notice_ms = f.integer("notice_ms");
     s.shutdown_lsn = f.lsn("shutdown_lsn");
@@ -231,6 +232,7 @@ std::string format_switchover(const model::Switchover& s) {
   w.integer("term", s.term);
   if (s.handover) w.boolean("handover", true);
   if (s.refused) w.boolean("refused", true);
+  if (s.blocked) w.boolean("blocked", true);
   w.integer("hold_ms", s.hold_ms);
   if (s.notice_ms != 0) w.integer("notice_ms", s.notice_ms);
   if (s.shutdown_lsn) w.text("shutdown_lsn", format_lsn(*s.shutdown_lsn));

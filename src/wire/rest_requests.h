@@ -26,6 +26,7 @@ struct RestAnswer {
   std::string text;
   bool html = false;
   std::string why = {};  // ours, behind `text`, in the JSON form only: tools compare the plain text
+  std::string_view condition = {};  // a code of model/problem_table.h, for the header Pgdba-Code
   bool operator==(const RestAnswer&) const = default;
 };
 template <class T>

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "wire/condition_json.h"
 #include "wire/json_tools.h"
 #include "wire/member_parts.h"
 #include "wire/moment.h"
@@ -62,6 +63,7 @@ void write_flow(JsonWriter& w, const DataFlow& flow) {
     for (const auto& [member, ms] : flow.stalled_ms) w.integer(member, ms);
     w.end_object();
   }
+  if (flow.replay_lag_ms) w.integer("replay_lag_ms", *flow.replay_lag_ms);
   if (flow.standby_wait_ms != 0) w.integer("standby_wait_ms", flow.standby_wait_ms);
   if (flow.disk_wait_ms != 0) w.integer("disk_wait_ms", flow.disk_wait_ms);
   if (flow.no_sync_standby_ms != 0) w.integer("no_sync_standby_ms", flow.no_sync_standby_ms);
@@ -77,11 +79,37 @@ DataFlow flow_of(const js::object& object) {
       if (const auto ms = integer_of(entry.value())) flow.stalled_ms[std::string(entry.key())] = *ms;
     }
   }
+  flow.replay_lag_ms = integer_of(object, "replay_lag_ms");
   flow.standby_wait_ms = integer_of(object, "standby_wait_ms").value_or(0);
   flow.disk_wait_ms = integer_of(object, "disk_wait_ms").value_or(0);
   flow.no_sync_standby_ms = integer_of(object, "no_sync_standby_ms").value_or(0);
   flow.commits_alone = true_of(object, "commits_alone");
   return flow;
+}
+
+void write_conditions(JsonWriter& w, const model::Conditions& conditions) {
+  using model::Severity;
+  const auto write_texts = [&](std::string_view name, Severity lowest, Severity highest) {
+    const auto texts = model::texts_of(conditions, lowest, highest);
+    if (!texts.empty()) write_json_value(w.key(name), JsonValue::List(texts.begin(), texts.end()));
+  };
+  if (!conditions.empty()) write_json_value(w.key("conditions"), conditions_json(conditions));
+  write_texts("problems", Severity::problem, Severity::critical);
+  write_texts("warnings", Severity::note, Severity::warning);
+}
+
+// An agent without codes has only the texts.
+model::Conditions conditions_of(const js::object& object) {
+  if (const js::array* coded = array_of(object, "conditions")) return parse_conditions(parse_json_value(js::serialize(*coded)).value_or(JsonValue()));
+  model::Conditions out;
+  for (const auto& [name, severity] : {std::pair("problems", model::Severity::problem), std::pair("warnings", model::Severity::warning)}) {
+    const js::array* texts = array_of(object, name);
+    if (texts == nullptr) continue;
+    for (const js::value& text : *texts) {
+      if (text.is_string()) out.push_back({"", severity, "", std::string(view(text.get_string()))});
+    }
+  }
+  return out;
 }
 
 void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
@@ -114,16 +142,15 @@ void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
     write_json_value(w.key("backup"), figures);
   if (!p.site.empty()) write_json_value(w.key("site"), parse_json_value(p.site).value_or(JsonValue()));
   if (p.agent_login) w.boolean("agent_login", *p.agent_login);
-  if (!p.problems.empty()) {
-    w.key("problems").begin_array();
-    for (const std::string& problem : p.problems) w.text(problem);
+  if (!p.disks.empty()) {
+    w.key("disks").begin_array();
+    for (const Disk& disk : p.disks)
+      w.begin_object().text("place", disk.place).unsigned_integer("free", disk.free).unsigned_integer("size", disk.size).end_object();
     w.end_array();
   }
-  if (!p.warnings.empty()) {
-    w.key("warnings").begin_array();
-    for (const std::string& warning : p.warnings) w.text(warning);
-    w.end_array();
-  }
+  if (p.certificate_end) w.integer("certificate_end", *p.certificate_end);
+  if (p.authority_end) w.integer("authority_end", *p.authority_end);
+  write_conditions(w, p.conditions);
   w.end_object();
 }
 
@@ -166,16 +193,17 @@ std::optional<PgdbaStatus> pgdba_of(const js::object& parent) {
   if (const js::object* figures = object_of(*object, "backup")) p.backup = js::serialize(*figures);
   if (const js::object* site = object_of(*object, "site")) p.site = js::serialize(*site);
   if (const js::value* login = find(*object, "agent_login"); login && login->is_bool()) p.agent_login = login->get_bool();
-  if (const js::array* problems = array_of(*object, "problems")) {
-    for (const js::value& problem : *problems) {
-      if (problem.is_string()) p.problems.emplace_back(view(problem.get_string()));
+  if (const js::array* disks = array_of(*object, "disks")) {
+    for (const js::value& value : *disks) {
+      const js::object* disk = value.if_object();
+      if (disk == nullptr) continue;
+      const auto bytes = [disk](std::string_view name) { return static_cast<uint64_t>(integer_of(*disk, name).value_or(0)); };
+      p.disks.push_back({text_of(*disk, "place").value_or(""), bytes("free"), bytes("size")});
     }
   }
-  if (const js::array* warnings = array_of(*object, "warnings")) {
-    for (const js::value& warning : *warnings) {
-      if (warning.is_string()) p.warnings.emplace_back(view(warning.get_string()));
-    }
-  }
+  p.certificate_end = integer_of(*object, "certificate_end");
+  p.authority_end = integer_of(*object, "authority_end");
+  p.conditions = conditions_of(*object);
   return p;
 }
 

@@ -16,6 +16,7 @@
 #include "base/lsn.h"
 #include "base/time.h"
 #include "model/cluster.h"
+#include "model/condition.h"
 #include "model/names.h"
 #include "wire/data_flow.h"
 
@@ -61,6 +62,12 @@ struct BadSetting {
   bool operator==(const BadSetting&) const = default;
 };
 
+struct Disk {
+  std::string place;  // data, wal, or the number of a tablespace
+  uint64_t free = 0, size = 0;
+  bool operator==(const Disk&) const = default;
+};
+
 // What only our agent says, under the key "pgdba"; Patroni's readers ignore it.
 struct PgdbaStatus {
   std::string version;
@@ -72,7 +79,7 @@ struct PgdbaStatus {
   bool gate_open = true;                    // false: PostgreSQL runs but lets no client in yet (G4)
   bool no_data = false;                     // its data directory is empty, or marked as half-made: nothing of it counts
   int64_t config_revision = 0;              // of the dynamic configuration: what its PostgreSQL makes of that one is seen here
-  std::vector<std::string> warnings{};      // sentences that `status` shows
+  model::Conditions conditions{};           // "problems" and "warnings" repeat their texts
   std::string situation{};                  // what the member does or waits for, as its log has said last
   std::string job{};                        // the current step of a clone, rewind or initdb
   std::string failure{};                    // why PostgreSQL is not running, or why the last attempt to bring it up failed
@@ -83,7 +90,6 @@ struct PgdbaStatus {
   Lsn demoted_at{};                         // see model::TermRecord
   std::string remote_source{};              // of a standby leader: HOST:PORT or "archive"; empty: it receives no WAL
   bool wal_in_doubt = false;                // its WAL may be incomplete, so it will not lead (H4)
-  std::vector<std::string> problems{};      // like `warnings`, but the cluster is not healthy while there is one
   std::optional<bool> agent_login{};        // whether PostgreSQL accepts a new login of the agent
   // How much longer the replica lease rules out an election. Absent: only lock_ms applies. 0: there is no support.
   std::optional<int64_t> support_ms{};
@@ -91,6 +97,8 @@ struct PgdbaStatus {
   bool cannot_reach_leader = false;         // connections to the leader's PostgreSQL fail
   bool config_pending = false;              // etcd has a newer dynamic configuration than config_revision
   std::optional<DataFlow> flow{};           // absent: PostgreSQL did not answer
+  std::vector<Disk> disks{};                // each once, that of the data first
+  std::optional<int64_t> certificate_end{}, authority_end{};  // of the REST API, in seconds since 1970
   bool operator==(const PgdbaStatus&) const = default;
 };
 

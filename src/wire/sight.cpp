@@ -1,22 +1,16 @@
 #include "wire/sight.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 #include <map>
 
-#include "base/text.h"
 #include "model/tags.h"
 #include "wire/flow_problems.h"
+#include "wire/health.h"
 #include "wire/removed_tag.h"
 
 namespace pgdba::wire {
 
 namespace {
-
-bool runs_as_primary(const NodeStatus& status) {
-  return status.role == model::Role::primary && status.state == model::PgState::running && status.primary.has_value();
-}
 
 bool runs_as_leader(const NodeStatus& status) {
   return runs_as_primary(status) ||
@@ -81,7 +75,10 @@ void judge_lag(MemberSight& member, const MemberSight* leader, WallTime now) {
   bool nothing_left = (ahead && replica.replayed >= *ahead) || (streams && replica.replayed >= replica.received);
   if (nothing_left) {
     member.lag_seconds = 0;
+  } else if (const DataFlow* flow = member.flow(); flow != nullptr && flow->replay_lag_ms) {
+    member.lag_seconds = static_cast<double>(*flow->replay_lag_ms) / 1000;
   } else if (replica.replayed_timestamp) {
+    // An upper bound: it includes the time in which nothing was written, and the offset between the clocks.
     member.lag_seconds = std::max(0.0, std::chrono::duration<double>(now - *replica.replayed_timestamp).count());
   }
 }
@@ -112,105 +109,6 @@ std::optional<WallTime> since(const Sight& status) {
   return leader->status && leader->timeline == 1u ? leader->status->postmaster_start_time : std::nullopt;
 }
 
-// What the agent of a member that is not running knows about the cause.
-std::string outage_details(const MemberSight& member) {
-  if (!member.status || !member.status->pgdba) return {};
-  const PgdbaStatus& own = *member.status->pgdba;
-  std::string job = own.job.empty() ? "" : fmt::format(" (in progress: {})", own.job);
-  if (own.failure.empty()) return job;
-  const bool retrying = !own.job.empty() || member.state == "starting";
-  return fmt::format("{}{}{}", job, retrying ? "; previous attempt: " : ": ", own.failure);
-}
-
-void find_setting_problems(Sight& status) {
-  for (const MemberSight& member : status.members) {
-    if (!member.status || !member.status->pgdba) continue;
-    const PgdbaStatus& own = *member.status->pgdba;
-    if (own.bad_setting && own.failure.empty())
-      status.problems.push_back(fmt::format("{} has an unusable setting: {}", member.name, own.bad_setting->text));
-  }
-}
-
-void find_standby_leader_problems(Sight& status, const MemberSight& leader) {
-  // The member's own restore_command does not read the remote primary's archive.
-  const bool own_archive = leader.status && leader.status->pgdba && leader.status->pgdba->remote_source.empty();
-  const bool restores = leader.state == "in archive recovery" && !own_archive;
-  if (!status.leader_answers) {
-    status.problems.push_back(
-        fmt::format("the standby leader {} does not accept clients{}", leader.name, outage_details(leader)));
-  } else if (leader.state != "streaming" && !restores) {
-    status.problems.push_back(
-        fmt::format("the standby leader {} receives no WAL from the remote primary", leader.name));
-  }
-}
-
-// For a member that was not queried. The leader knows only of the standbys that stream from it.
-bool may_be_streaming(const Sight& status, const MemberSight& member) {
-  const MemberSight* leader = status.leader_sight();
-  if (leader == nullptr || !leader->status || !status.leader_answers) return true;
-  if (model::is_nostream(member.tags)) return true;
-  const MemberSight* relay = status.find(model::replicates_from(member.tags));
-  if (relay != nullptr && relay != leader && relay != &member && member.state != "running") return true;
-  return std::ranges::any_of(leader->status->replication, [&](const WalSender& sender) {
-    return sender.application_name == member.name && sender.state == "streaming";
-  });
-}
-
-void find_problems(Sight& status) {
-  if (!status.leader) status.problems.emplace_back("no leader");
-  if (status.standby_cluster() && status.leader_sight()->status) {
-    find_standby_leader_problems(status, *status.leader_sight());
-  } else if (status.leader && !status.leader_answers) {
-    const MemberSight* leader = status.leader_sight();
-    status.problems.push_back(leader && !leader->endpoint.empty() && !leader->status
-                                  ? fmt::format("the leader {} is not responding", *status.leader)
-                              : leader && leader->endpoint.empty()
-                                  ? fmt::format("the leader {} cannot be queried from this host", *status.leader)
-                                  : fmt::format("the leader {} is not running as primary yet{}", *status.leader,
-                                                leader ? outage_details(*leader) : ""));
-  }
-  std::optional<uint32_t> timeline = status.leader_sight() ? status.leader_sight()->timeline : std::nullopt;
-  std::vector<std::string> primaries;
-  for (const MemberSight& member : status.members) {
-    if (member.status && runs_as_primary(*member.status)) primaries.push_back(member.name);
-    if (status.leader && member.name == *status.leader) continue;
-    const bool runs = member.state == "running" || member.state == "in archive recovery";
-    // A member's key still says "streaming" if its WAL receiver hangs after the leader has closed the connection.
-    const bool denied = !member.status && member.state == "streaming" && !may_be_streaming(status, member);
-    bool streams = (member.replicates() && !denied) || (runs && !member.status && may_be_streaming(status, member));
-    if (member.status && runs_as_primary(*member.status)) {
-      status.problems.push_back(fmt::format("{} runs as primary without the leader lock", member.name));
-    } else if ((runs || denied) && !streams) {
-      status.problems.push_back(fmt::format("{} is running but not streaming", member.name));
-    } else if (!streams) {
-      status.problems.push_back(fmt::format("{} is {}{}", member.name, member.state, outage_details(member)));
-    } else if (timeline && member.timeline && *member.timeline != *timeline && member.state != "in archive recovery") {
-      status.problems.push_back(
-          fmt::format("{} is on timeline {}, the leader on {}", member.name, *member.timeline, *timeline));
-    }
-  }
-  if (primaries.size() > 1)
-    status.problems.push_back("more than one member reports being primary: " + join(primaries, ", "));
-}
-
-// Roles are replicated, so members often report the same problem. It is listed once, after their names.
-void add_reported_problems(Sight& status) {
-  std::map<std::string, std::vector<std::string>> reporters;
-  for (const MemberSight& member : status.members) {
-    if (!member.status || !member.status->pgdba) continue;
-    if (const MemberSight* leader = status.leader_sight();
-        leader != nullptr && member.status->pgdba->cannot_reach_leader) {
-      const std::string link =
-          fmt::format("cannot connect to PostgreSQL on the leader {} ({}:{}); check the network and the firewall",
-                      leader->name, leader->host, leader->port.value_or(5432));
-      reporters[link].push_back(member.name);
-    }
-    for (const std::string& problem : member.status->pgdba->problems) reporters[problem].push_back(member.name);
-  }
-  for (const auto& [problem, names] : reporters)
-    status.problems.push_back(fmt::format("{}: {}", join(names, ", "), problem));
-}
-
 // Under the replica lease or in failsafe mode, a primary keeps serving although etcd does not confirm its lock.
 void find_supported_leader(Sight& out, std::map<std::string, MemberSight>& members) {
   for (auto& [name, member] : members) {
@@ -220,8 +118,8 @@ void find_supported_leader(Sight& out, std::map<std::string, MemberSight>& membe
     if (!status->cluster_unlocked || (out.leader && out.leader != name)) continue;
     out.leader = name;
     member.role = "leader";
-    out.problems.push_back(fmt::format("{} remains the primary {}, but etcd does not confirm its lock", name,
-                                       failsafe ? "in failsafe mode" : "under the replica lease"));
+    out.conditions.push_back(
+        model::condition("lock_unconfirmed", name, failsafe ? "in failsafe mode" : "under the replica lease"));
   }
 }
 
@@ -231,9 +129,8 @@ void drop_removed_servers(Sight& out, std::map<std::string, MemberSight>& member
     const auto& [name, member] = entry;
     if (!member.tags.other.contains(kRemovedTag)) return false;
     const bool needed = out.leader == name || member.in_sync();
-    (needed ? out.problems : out.warnings)
-        .push_back(fmt::format(
-            "{0} was removed from the cluster but is running again; on {0}, run: sudo pgdba node reset", name));
+    out.conditions.push_back(needed ? model::condition("removed_server_needed", name)
+                                    : model::condition("removed_server_running", name));
     return !needed;
   });
 }
@@ -278,6 +175,10 @@ ProgramVersions reported_versions(const std::vector<MemberAnswers>& answers) {
 
 }  // namespace
 
+bool runs_as_primary(const NodeStatus& status) {
+  return status.role == model::Role::primary && status.state == model::PgState::running && status.primary.has_value();
+}
+
 // The members' responses lag behind etcd by different amounts. Prefers the report of the primary that holds the lock,
 // then one that names a leader, then any.
 const ClusterReport* best_report(const std::vector<MemberAnswers>& answers) {
@@ -305,6 +206,18 @@ bool MemberSight::stays_stopped_in_pause() const {
 
 bool MemberSight::replicates() const {
   return state == "streaming" || (state == "in archive recovery" && status && model::is_nostream(status->tags));
+}
+
+bool Sight::healthy() const {
+  return judge_health(*this) <= Health::paused;
+}
+
+std::vector<std::string> Sight::problems() const {
+  return model::texts_of(conditions, model::Severity::problem, model::Severity::critical);
+}
+
+std::vector<std::string> Sight::warnings() const {
+  return model::texts_of(conditions, model::Severity::warning, model::Severity::warning);
 }
 
 const MemberSight* Sight::find(std::string_view name) const {
@@ -385,24 +298,10 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
   drop_removed_servers(out, members);
   judge_members(out, members, report, now);
   mark_stalled_members(out);
-  for (const MemberSight& member : out.members) {
-    if (!member.status || !member.status->pgdba) continue;
-    for (const std::string& warning : member.status->pgdba->warnings)
-      out.warnings.push_back(fmt::format("{}: {}", member.name, warning));
-  }
   out.leader_since = since(out);
   out.versions = reported_versions(answers);
-  if (report && report->superseded)
-    out.problems.emplace_back("the other site was promoted; to follow it, run: pgdba cluster demote");
-  find_problems(out);
-  if (const auto circle = members_in_a_circle(out); out.pause && !circle.empty()) {
-    out.problems.push_back(
-        fmt::format("{} stream from each other and receive no new WAL; run: pgdba cluster resume", join(circle, ", ")));
-  }
-  out.flow_problems = find_flow_problems(out);
-  for (const FlowProblem& problem : out.flow_problems) out.problems.push_back(problem.text);
-  add_reported_problems(out);
-  find_setting_problems(out);
+  if (report && report->superseded) out.conditions.push_back(model::condition("other_site_promoted"));
+  add_member_conditions(out);
   return out;
 }
 

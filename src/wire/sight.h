@@ -12,6 +12,7 @@
 
 #include "base/lsn.h"
 #include "base/time.h"
+#include "model/condition.h"
 #include "wire/rest_cluster.h"
 #include "wire/rest_status.h"
 
@@ -59,13 +60,6 @@ struct MemberSight {
   [[nodiscard]] bool stays_stopped_in_pause() const;  // its agent runs, but does not start PostgreSQL
 };
 
-struct FlowProblem {
-  enum class Kind { stalled, commits, sync };
-  Kind kind = Kind::stalled;
-  std::string member;  // empty: the cluster
-  std::string text;
-};
-
 struct Sight {
   std::string scope;
   std::string system_identifier;
@@ -76,14 +70,16 @@ struct Sight {
   std::optional<model::FailoverRequest> scheduled_switchover;
   std::vector<MemberSight> members;  // sorted by name; the leader's name is among them
   std::vector<model::HistoryLine> history;
-  std::vector<std::string> problems;       // sentences; empty: healthy
-  std::vector<FlowProblem> flow_problems;  // their texts are also in `problems`
-  std::vector<std::string> warnings;       // sentences of the members' own; no reason to call the cluster unhealthy
-  std::optional<WallTime> dcs_last_seen;   // the latest that any member reports
-  BootTime measured_at{};                  // before the first request was sent
-  int answers = 0;                         // members that answered at all
-  ProgramVersions versions{};              // empty unless they differ
-  [[nodiscard]] bool healthy() const { return leader && leader_answers && problems.empty(); }
+  model::Conditions conditions;                             // see health.h
+  std::optional<WallTime> dcs_last_seen;                    // the latest that any member reports
+  BootTime measured_at{};                                   // before the first request was sent
+  int answers = 0;                                          // members that answered at all
+  ProgramVersions versions{};                               // empty unless they differ
+  bool stopped = false;                                     // no member responds, and the network cannot be the cause
+  bool outdated = false;                                    // the only report on the lock is older than ttl
+  [[nodiscard]] bool healthy() const;                       // a pause does not count
+  [[nodiscard]] std::vector<std::string> problems() const;  // the texts of the conditions that degrade the cluster
+  [[nodiscard]] std::vector<std::string> warnings() const;
   [[nodiscard]] const MemberSight* find(std::string_view name) const;
   [[nodiscard]] const MemberSight* leader_sight() const { return leader ? find(*leader) : nullptr; }
   [[nodiscard]] bool standby_cluster() const;       // the leader is a standby leader
@@ -103,15 +99,12 @@ struct MemberAnswers {
   std::string problem;  // why there is no status
 };
 
+bool runs_as_primary(const NodeStatus& status);
+
 // The most reliable report about the leader; nullptr if no member returned one.
 const ClusterReport* best_report(const std::vector<MemberAnswers>& answers);
 
 // An answer counts for the member that names itself in it, else for the one that was asked.
 Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<MemberAnswers>& answers, WallTime now);
-
-// The note on an old etcd (dcs/health.cpp), which only doctor and JSON show. Its wording varies by release.
-inline bool is_etcd_version_note(const std::string& text) {
-  return text.find("3.4.31") != std::string::npos && text.find("3.5.13") != std::string::npos;
-}
 
 }  // namespace pgdba::wire

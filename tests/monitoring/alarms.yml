@@ -238,3 +238,39 @@ tests:
             exp_annotations:
               summary: "Slot old holds 2GiB of WAL on db2 of prod"
               runbook_url: docs/troubleshooting.md#a-slot-retains-wal
+
+  - name: conditions without a rule of their own alert once, whichever member reports them
+    interval: 1m
+    input_series:
+      - {series: 'pgdba_condition{cluster="prod", member="db1", code="etcd_full", severity="problem"}', values: "1x3 stale"}
+      - {series: 'pgdba_condition{cluster="prod", member="db2", code="etcd_full", severity="problem"}', values: "1x70"}
+      - {series: 'pgdba_condition{cluster="prod", member="db1", code="first_backup_missing", severity="warning"}', values: "1x70"}
+      - {series: 'pgdba_condition{cluster="prod", member="db1", code="authority_expiring", severity="warning"}', values: "1x70"}
+      - {series: 'pgdba_condition{cluster="prod", member="db1", code="member_down", severity="problem"}', values: "1x70"}
+      - {series: 'pgdba_condition{cluster="prod", member="db1", code="etcd_outdated", severity="note"}', values: "1x70"}
+      - {series: 'pgdba_condition{cluster="prod", member="db1", code="paused", severity="note"}', values: "1x70"}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: PgdbaProblem, exp_alerts: []}
+      - eval_time: 6m
+        alertname: PgdbaProblem
+        exp_alerts:
+          - exp_labels: {cluster: prod, code: etcd_full, severity: warning}
+            exp_annotations:
+              summary: "prod reports etcd_full; pgdba status shows the details"
+              runbook_url: docs/troubleshooting.md#codes
+          - exp_labels: {cluster: prod, code: first_backup_missing, severity: warning}
+            exp_annotations:
+              summary: "prod reports first_backup_missing; pgdba status shows the details"
+              runbook_url: docs/troubleshooting.md#codes
+          - exp_labels: {cluster: prod, code: authority_expiring, severity: warning}
+            exp_annotations:
+              summary: "prod reports authority_expiring; pgdba status shows the details"
+              runbook_url: docs/troubleshooting.md#codes
+      - {eval_time: 59m, alertname: PgdbaPaused, exp_alerts: []}
+      - eval_time: 61m
+        alertname: PgdbaPaused
+        exp_alerts:
+          - exp_labels: {cluster: prod, severity: warning}
+            exp_annotations:
+              summary: "prod has had no automatic failover for an hour, because it is paused"
+              runbook_url: docs/troubleshooting.md#a-pause-was-not-ended

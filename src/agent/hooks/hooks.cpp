@@ -94,15 +94,13 @@ Task<void> Hooks::finish_without_core(bool was_primary) {
   return finish();
 }
 
-void Hooks::add_warnings(std::vector<std::string>& warnings) const {
-  if (watchdog_failed()) warnings.push_back(watchdog_.problem());
-  if (watchdog_.lacks_magic_close()) {
-    warnings.push_back(settings_.watchdog.device +
-                       " does not support magic close, so the kernel disarms it if the agent crashes; set "
-                       "watchdog.device to a device that supports it, such as softdog, and run: pgdba cluster reload");
-  }
+model::Conditions Hooks::warnings() const {
+  model::Conditions out;
+  if (watchdog_failed()) out.push_back(model::condition("watchdog_unusable", watchdog_.problem()));
+  if (watchdog_.lacks_magic_close()) out.push_back(model::condition("watchdog_disarms", settings_.watchdog.device));
   if (status_.has_pre_promote && loop_.now() < warn_of_pre_promote_until_)
-    warnings.push_back("a promotion was canceled: " + status_.run_error + "; see pgdba logs " + settings_.name);
+    out.push_back(model::condition("promotion_canceled", status_.run_error, settings_.name));
+  return out;
 }
 
 }  // namespace pgdba::agent

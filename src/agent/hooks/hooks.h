@@ -10,6 +10,7 @@
 #include "agent/hooks/script.h"
 #include "agent/hooks/watchdog.h"
 #include "conf/agent_settings.h"
+#include "model/condition.h"
 
 namespace pgdba::agent {
 
@@ -29,7 +30,7 @@ class Hooks {
   Task<void> finish_without_core(bool was_primary);  // after stopping the server that a previous agent left
 
   [[nodiscard]] bool watchdog_failed() const { return watchdog_.state() == ha::WatchdogState::failed; }
-  void add_warnings(std::vector<std::string>& warnings) const;
+  [[nodiscard]] model::Conditions warnings() const;
 
  private:
   Task<void> pre_promote(uint64_t run);

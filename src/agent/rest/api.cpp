@@ -9,6 +9,7 @@
 #include "net/log.h"
 #include "wire/access_settings.h"
 #include "wire/cluster_json.h"
+#include "wire/condition_json.h"
 #include "wire/config_json.h"
 
 namespace pgdba::agent::rest {
@@ -24,12 +25,17 @@ net::Response json_response(std::string body, int status) {
   return response;
 }
 
+RestAnswer coded(model::Code code, int status, std::string text) {
+  return {.code = status, .text = std::move(text), .condition = code.name()};
+}
+
 net::Response render(const RestAnswer& answer, bool json) {
   wire::RestBody body = wire::render_answer(answer, json);
   net::Response response;
   response.status = answer.code;
   response.headers.emplace_back("Content-Type", std::move(body.content_type));
   response.body = std::move(body.body);
+  if (!answer.condition.empty()) response.headers.emplace_back(wire::kCodeHeader, answer.condition);
   if (answer.html) response.close = true;
   return response;
 }

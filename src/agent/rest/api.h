@@ -73,6 +73,8 @@ class Api {
 
 std::optional<std::string_view> body_of(const net::Request& request);  // nullopt: there is no Content-Length
 net::Response json_response(std::string body, int status = 200);
+bool leader_stays_stopped(const model::ClusterView& view);  // its PostgreSQL, because of a pause
+wire::RestAnswer coded(model::Code code, int status, std::string text);
 net::Response render(const wire::RestAnswer& answer, bool json);
 
 }  // namespace pgdba::agent::rest

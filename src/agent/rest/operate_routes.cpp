@@ -8,6 +8,12 @@ namespace pgdba::agent::rest {
 
 using wire::RestAnswer;
 
+bool leader_stays_stopped(const model::ClusterView& view) {
+  if (!view.config || !view.config->value.pause || !view.leader) return false;
+  const auto leader = view.members.find(view.leader->value);
+  return leader != view.members.end() && (leader->second.value.state == model::PgState::stopped || leader->second.value.state == model::PgState::crashed);
+}
+
 Task<RestAnswer> Api::restart(const Call& call) {
   const wire::NodeStatus status = node_.status();
   auto request = wire::parse_restart_request(call.body, status.pause, node_.wall());
@@ -24,7 +30,7 @@ Task<RestAnswer> Api::restart(const Call& call) {
   if (!answer) {
     // It has begun, and goes on; or it has not, and is dropped.
     if (node_.status().state != model::PgState::running) co_return RestAnswer{503, "postgres is still starting", false};
-    co_return RestAnswer{503, "restart failed: it could not start in time and will not be retried", false};
+    co_return coded("restart_expired", 503, "restart failed: it could not start in time and will not be retried");
   }
   if (!answer->ok) co_return RestAnswer{503, answer->text.empty() ? "restart failed" : answer->text, false};
   co_return RestAnswer{200, "restarted successfully", false};
@@ -40,14 +46,16 @@ Task<RestAnswer> Api::reinitialize(const Call& call) {
   auto request = wire::parse_reinitialize_request(call.body);
   if (!request) co_return request.error();
   const bool clones_remote = request->force && node_.status().role == model::Role::standby_leader;
-  if (node_.believes_leader() && !clones_remote) co_return RestAnswer{503, "I am the leader, can not reinitialize", false};
+  if (node_.believes_leader() && !clones_remote) co_return coded("reinitialize_leader", 503, "I am the leader, can not reinitialize");
   const model::ClusterView* view = node_.cluster();
-  if (view == nullptr || !view->leader) co_return RestAnswer{503, "Cluster has no leader, can not reinitialize", false};
+  // The request would wait for the end of the pause, and delete the data when it is no longer expected.
+  if (view == nullptr || !view->leader || leader_stays_stopped(*view)) co_return coded("no_clone_source", 503, "Cluster has no leader, can not reinitialize");
   const auto kind = request->from_leader ? ha::Request::Kind::reinitialize_from_leader : ha::Request::Kind::reinitialize;
   auto answer = co_await node_.operate(kind, request->force, node_.now() + 2s);
   // A refusal comes at once. Otherwise the node leaves the synchronous set first, and goes on after this answer.
   if (!answer && answer.error().code == Errc::timeout) co_return RestAnswer{200, "reinitialize started", false};
   if (!answer) co_return RestAnswer{503, answer.error().text, false};
+  if (!answer->ok && answer->began) co_return coded("clone_failed", 503, answer->text);
   if (!answer->ok) co_return RestAnswer{503, answer->text, false};
   co_return RestAnswer{200, "reinitialize started", false};
 }

@@ -36,8 +36,10 @@ RestAnswer with_reason(RestAnswer answer, const model::ClusterView& view, const 
   if (record.state != model::Switchover::State::aborted) return answer;
   if (record.refused) {
     answer.code = 412;
+    answer.condition = model::Code("no_candidate").name();
     answer.text = "switchover is not possible: no good candidates have been found";
   }
+  if (record.blocked) answer.condition = model::Code("open_transactions").name();
   answer.why = record.reason;
   return answer;
 }
@@ -80,8 +82,8 @@ Task<RestAnswer> Api::switchover(const Call& call, bool is_switchover) {
   auto request = wire::parse_switchover_request(is_switchover, call.body, paused, node_.wall());
   if (!request) co_return request.error();
   // The leader carries it out, and in pause nobody elects one.
-  if (paused && !view->leader) {
-    co_return RestAnswer{503, fmt::format("{} is not possible: there is no leader, and none is elected while the cluster is paused; resume first", is_switchover ? "switchover" : "failover"), false};
+  if ((paused && !view->leader) || leader_stays_stopped(*view)) {
+    co_return coded("paused_without_primary", 503, fmt::format("{} is not possible: there is no leader, and none is elected while the cluster is paused; resume first", is_switchover ? "switchover" : "failover"));
   }
   if (role_change_awaits_resume(*view)) {
     co_return RestAnswer{412,
@@ -92,7 +94,7 @@ Task<RestAnswer> Api::switchover(const Call& call, bool is_switchover) {
   if (!to_ask) co_return to_ask.error();
   // Two orders at once: Patroni lets the second overwrite the first. Here the second would only confuse what already runs.
   if (!request->scheduled_at && (in_progress(*view) || (view->failover && view->failover->value.present() && !view->failover->value.scheduled_at))) {
-    co_return RestAnswer{503, fmt::format("{} is already in progress", view->failover && view->failover->value.leader.empty() ? "failover" : "switchover"), false};
+    co_return coded("switchover_in_progress", 503, fmt::format("{} is already in progress", view->failover && view->failover->value.leader.empty() ? "failover" : "switchover"));
   }
 
   if (!request->scheduled_at) {

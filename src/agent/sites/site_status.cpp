@@ -57,27 +57,26 @@ void SiteLink::describe(wire::PgdbaStatus& out) const {
   if (!config_) return;
   out.site = wire::format_json_value(status(), JsonStyle::compact);
   if (standing() == ha::SiteStanding::superseded) {
-    out.problems.emplace_back("this site is superseded by the other site: pgdba cluster demote");
+    out.conditions.push_back(model::condition("site_superseded"));
     return;
   }
   const model::SiteReport own = own_role();
   const bool changing = own.stopped == own.state.primary();
   if (changing && own.paused && (own.writable || node_.believes_leader())) {
-    out.problems.push_back(fmt::format("the {} of this site is paused{}: pgdba cluster resume",
-                                       own.stopped ? "promotion" : "demotion",
-                                       own.writable ? ", and its primary still accepts writes" : ""));
+    out.conditions.push_back(model::condition("site_change_paused", own.stopped ? "promotion" : "demotion",
+                                              own.writable ? ", and its primary still accepts writes" : ""));
   } else if (own.state.standby && !own.stopped && own.writable) {
-    out.warnings.emplace_back("this site accepts writes until its demotion has finished");
+    out.conditions.push_back(model::condition("site_demoting"));
   }
   if (!node_.believes_leader()) return;
   if (!changing && !own.writable && reachable() && !config_->state.primary() && !contact_->report.state.primary()) {
-    out.warnings.emplace_back(contact_->report.stopped
-                                  ? "neither site accepts writes; on one of them, run: pgdba cluster promote"
-                                  : "the other site may accept writes; its status shows the reason");
+    out.conditions.push_back(model::condition(
+        "no_primary_site", contact_->report.stopped
+                               ? "neither site accepts writes; on one of them, run: pgdba cluster promote"
+                               : "the other site may accept writes; its status shows the reason"));
   } else if (loop_.now() >= healthy_at_ + kSiteWarningDelay) {
-    if (!reachable()) out.warnings.push_back("could not reach the other site: " + error_);
-    if (reachable() && config_->state.primary())
-      out.warnings.emplace_back("the other site is not streaming; its status shows the reason");
+    if (!reachable()) out.conditions.push_back(model::condition("site_unreachable", error_));
+    if (reachable() && config_->state.primary()) out.conditions.push_back(model::condition("site_not_streaming"));
   }
 }
 

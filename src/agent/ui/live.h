@@ -5,11 +5,11 @@
 // snapshot in flight; a slow reader skips snapshots.
 #pragma once
 
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
 
+#include "agent/health_monitor.h"
 #include "agent/rest/node.h"
 #include "agent/ui/film.h"
 #include "agent/ui/transactions.h"
@@ -22,14 +22,13 @@ class Live {
  public:
   static constexpr int kMostListeners = 16;
 
-  Live(net::Loop& loop, rest::Node& node, const Film& film, Transactions::Target postgres);
+  Live(net::Loop& loop, rest::Node& node, HealthMonitor& health, const Film& film, Transactions::Target postgres);
 
   // nullopt: all places are taken.
   std::optional<net::HttpStream> listen();
   // This member's count, for the pages at other members.
   Task<wire::JsonValue> transactions();
-  // With each change of the view: a member whose key has expired is missing, not unheard of.
-  void note_members(const model::ClusterView& view);
+  void close_unused_connection();  // from time to time
 
   struct State;
 

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "wire/condition_json.h"
+#include "wire/health.h"
 #include "wire/json_value.h"
 
 namespace pgdba::agent::ui {
@@ -33,7 +35,11 @@ JsonValue member_of(const wire::Sight& status, const wire::MemberSight& member) 
   out.set("lag_bytes", member.lag_bytes).set("lag_seconds", member.lag_seconds).set("sync_state", member.sync_state);
   out.set("stalled", member.stalled_seconds ? JsonValue(member.stalled()) : JsonValue());
   out.set("pending_restart", member.pending_restart).set("answers", member.status.has_value());
-  if (member.status && member.status->pgdba) out.set("situation", or_null(member.status->pgdba->situation_name));
+  if (member.status) out.set("started", member.status->postmaster_start_time.transform(format_utc));
+  if (member.status && member.status->pgdba) {
+    const wire::PgdbaStatus& own = *member.status->pgdba;
+    out.set("situation", or_null(own.situation_name)).set("job", or_null(own.job)).set("failure", or_null(own.failure));
+  }
   return out.set("follows", or_null(upstream_of(status, member.name)));
 }
 
@@ -101,7 +107,8 @@ std::string picture(const PictureInput& in) {
       .set("member", in.member)
       .set("login", in.login)
       .set("films", in.films);
-  out.set("scope", status.scope).set("healthy", status.healthy() && !in.stale).set("leader", leader_of(in));
+  out.set("scope", status.scope).set("leader", leader_of(in));
+  out.set("health", wire::to_string(wire::judge_health(status))).set("healthy", status.healthy());
   out.set("serves", status.leader_answers).set("stale", in.stale).set("backup", backup_of(status));
   if (status.standby_cluster()) out.set("standby_cluster", JsonValue().set("source", or_null(status.remote_source())));
   out.set("leader_since", status.leader_since ? JsonValue(format_utc(*status.leader_since)) : JsonValue())
@@ -116,11 +123,8 @@ std::string picture(const PictureInput& in) {
     if (in.stale && !member.status) item.set("lag_bytes", nullptr).set("timeline", nullptr);
     members.add(std::move(item));
   }
-  std::vector<std::string> problems = status.problems;
-  if (in.stale) std::erase(problems, "no leader");  // beyond the partition there may be one
-  std::vector<std::string> warnings = status.warnings;
-  std::erase_if(warnings, wire::is_etcd_version_note);
-  out.set("members", std::move(members)).set("problems", texts(problems)).set("warnings", texts(warnings));
+  out.set("members", std::move(members)).set("conditions", wire::conditions_json(status.conditions));
+  out.set("problems", texts(status.problems())).set("warnings", texts(status.warnings()));
   if (status.scheduled_switchover && status.scheduled_switchover->scheduled_at)
     out.set("scheduled_switchover", format_utc(*status.scheduled_switchover->scheduled_at));
   out.set("etcd", etcd_of(in.etcd));

@@ -24,8 +24,9 @@ const Page* find_page(std::string_view name);  // nullptr: there is none
 
 class Site {
  public:
-  Site(net::Loop& loop, rest::Node& node, rest::Api& api, const Film& film, Transactions::Target postgres)
-      : node_(node), api_(api), film_(film), live_(loop, node, film, std::move(postgres)) {}
+  Site(net::Loop& loop, rest::Node& node, rest::Api& api, HealthMonitor& health, const Film& film,
+       Transactions::Target postgres)
+      : node_(node), api_(api), film_(film), live_(loop, node, health, film, std::move(postgres)) {}
   Site(const Site&) = delete;
   Site& operator=(const Site&) = delete;
 
@@ -33,7 +34,7 @@ class Site {
   Task<net::Response> answer(const net::Request& request, const net::PeerAddress& peer);
   std::optional<net::Response> refuse_early(const net::Request& head, const net::PeerAddress& peer) const;
   std::optional<net::HttpStream> stream(const net::Request& request);
-  void note_members(const model::ClusterView& view) { live_.note_members(view); }
+  void close_unused_connection() { live_.close_unused_connection(); }
 
  private:
   Task<net::Response> change(const net::Request& request, const net::PeerAddress& peer);

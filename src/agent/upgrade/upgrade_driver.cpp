@@ -201,9 +201,7 @@ void UpgradeDriver::describe(wire::NodeStatus& status) const {
     own.situation = state_.substr(0, state_.find(", so "));
     if (const auto& config = view_.cluster->config) own.config_revision = config->mod;
   } else if (record_ && record_->on_new_version() && !record_->completed && node_.believes_leader()) {
-    own.warnings.push_back(fmt::format(
-        "the statistics and the backup that follow the upgrade are not complete: pgdba cluster upgrade --to {}",
-        record_->to));
+    own.conditions.push_back(model::condition("upgrade_unfinished", fmt::to_string(record_->to)));
   }
 }
 

@@ -7,6 +7,7 @@
 #include "base/text.h"
 #include "deploy/common/etcd_tls.h"
 #include "deploy/server/node_file.h"
+#include "wire/health.h"
 
 namespace pgdba::deploy {
 
@@ -46,9 +47,10 @@ void explain_silence(Sight& status, const MachineSight& machine) {
     }
     if (member.state == before) continue;
     // Whatever was wrong with it by what others still read about it.
-    std::erase_if(status.problems,
-                  [&](const std::string& problem) { return problem.starts_with(member.name + " is "); });
-    status.problems.push_back(fmt::format("{} is {}", member.name, member.state));
+    std::erase_if(status.conditions, [&](const model::Condition& condition) {
+      return condition.member == member.name && condition.is_any_of({"member_down", "not_streaming", "wrong_timeline"});
+    });
+    status.conditions.push_back(model::condition("member_down", member.name, member.state, ""));
   }
 }
 
@@ -64,8 +66,8 @@ FullSight LocalDeployment::query_members(Rest& rest, Duration timeout, std::opti
     if (machine && std::ranges::any_of(machine->nodes, is_stopped)) member.endpoint.clear();
   }
   FullSight out{client::observe(rest, running, timeout), std::move(machine), {}, true};
-  out.down = out.sight.answers == 0 &&
-             (!out.machine || std::ranges::none_of(out.machine->nodes, &MachineSight::Part::running));
+  out.sight.stopped = out.sight.answers == 0 &&
+                      (!out.machine || std::ranges::none_of(out.machine->nodes, &MachineSight::Part::running));
   for (MemberSight& member : out.sight.members) {
     const auto* node = cluster_.find_node(member.name);
     if (!node) continue;
@@ -81,16 +83,12 @@ FullSight LocalDeployment::query_members(Rest& rest, Duration timeout, std::opti
 
 void LocalDeployment::add_service_problems(FullSight& full) {
   const MachineSight& machine = *full.machine;
-  std::vector<std::string>& problems = full.sight.problems;
-  for (const EtcdSight& member : machine.etcd) {
-    if (!member.healthy)
-      problems.push_back(
-          fmt::format("{} is {}", member.name, member.state == "running" ? "without a leader" : member.state));
-  }
-  if (std::ranges::count_if(machine.etcd, &EtcdSight::healthy) * 2 <= std::ssize(machine.etcd))
-    problems.emplace_back("etcd has no quorum");
-  problems.insert(problems.end(), machine.etcd_problems.begin(), machine.etcd_problems.end());
-  if (machine.pooler && !machine.pooler->running()) problems.push_back("the pooler is " + machine.pooler->state);
+  std::vector<wire::EtcdMemberState> etcd;
+  for (const EtcdSight& member : machine.etcd)
+    etcd.push_back({member.name, member.healthy ? "" : member.state == "running" ? "without a leader" : member.state});
+  full.sight.conditions.append_range(wire::etcd_conditions(etcd));
+  if (const auto& pooler = machine.pooler; pooler && !pooler->running())
+    full.sight.conditions.push_back(model::condition("pooler_down", "", pooler->state, "").about(pooler->name));
 }
 
 Hints LocalDeployment::hints(const std::string& service) const {

@@ -204,7 +204,7 @@ Outcome<void> Waiting::until(const std::string& what, const std::function<bool()
   while (!holds()) {
     if (auto broken = hopeless_(); broken) return std::unexpected(*broken);
     if (!wait.more()) {
-      std::string seen = full_.sight.problems.empty() ? "" : " Last status: " + join(full_.sight.problems, "; ") + ".";
+      std::string seen = full_.sight.problems().empty() ? "" : " Last status: " + join(full_.sight.problems(), "; ") + ".";
       return give_up(Exit::timed_out,
                      fmt::format("timed out waiting for {}.{} The started processes keep running", what, seen),
                      fmt::format("pgdba status{0}   pgdba logs{0}", deployment_.target().flag()));

@@ -9,6 +9,7 @@
 #include "deploy/process/machine.h"
 #include "deploy/process/process_deployment.h"
 #include "wire/etcd_json.h"
+#include "wire/health.h"
 
 namespace pgdba::deploy {
 
@@ -56,15 +57,17 @@ MachineSight look_at_machine(const Machine& machine) {
 void explain_clones(Sight& status, const ClusterFile& cluster) {
   for (const MemberSight& member : status.members) {
     const std::string why = why_unusable(cluster, member.name);
-    // A clone writes that mark before it begins, in case it does not finish.
-    if (member.status && member.state == "creating replica" && why.ends_with("was interrupted")) continue;
-    for (std::string& problem : status.problems) {
-      if (!why.empty() && problem == fmt::format("{} is {}", member.name, member.state)) problem += ": " + why;
+    if (why.empty()) continue;
+    for (model::Condition& condition : status.conditions) {
+      // While a clone runs, the agent's details describe it, and the mark was written in case it does not finish.
+      if (condition.is("member_down") && condition.member == member.name && condition.field("details").empty() &&
+          (!member.status || member.status->state != model::PgState::creating_replica))
+        condition = model::condition("member_down", member.name, member.state, ": " + why);
     }
   }
 }
 
-void look_at_etcd(Rest& rest, MachineSight& machine, Duration timeout) {
+model::Conditions look_at_etcd(Rest& rest, MachineSight& machine, Duration timeout) {
   std::vector<client::Call> calls;
   std::vector<EtcdSight*> asked;
   for (EtcdSight& member : machine.etcd) {
@@ -72,7 +75,7 @@ void look_at_etcd(Rest& rest, MachineSight& machine, Duration timeout) {
     calls.push_back({.url = member.client_url + wire::etcd::kStatusPath, .method = "POST", .body = "{}"});
     asked.push_back(&member);
   }
-  if (calls.empty()) return;
+  if (calls.empty()) return {};
   const auto answers = rest.calls(calls, timeout);
   std::vector<dcs::MemberReport> reports;
   for (size_t i = 0; i < asked.size(); ++i) {
@@ -85,9 +88,7 @@ void look_at_etcd(Rest& rest, MachineSight& machine, Duration timeout) {
     reports.push_back({asked[i]->name, asked[i]->client_url, status->version, status->header.revision, status->db_size,
                        status->db_quota, status->no_space()});
   }
-  dcs::Findings findings = dcs::judge(reports);
-  machine.etcd_problems = std::move(findings.problems);
-  machine.etcd_notes = std::move(findings.notes);
+  return dcs::judge(reports);
 }
 
 }  // namespace
@@ -96,17 +97,16 @@ FullSight ProcessDeployment::status(Rest& rest, Duration timeout) const {
   FullSight out = query_members(rest, timeout, look_at_machine(Machine(cluster())));
   explain_clones(out.sight, cluster());
   Rest etcd(rest.loop(), {}, etcd_tls_context(cluster()));
-  look_at_etcd(etcd, *out.machine, timeout);
+  const model::Conditions storage = look_at_etcd(etcd, *out.machine, timeout);
   add_service_problems(out);
-  if (cluster().secure_etcd && !cluster().etcd_is_protected())
-    out.sight.problems.push_back(
-        fmt::format("the conversion of etcd to TLS is incomplete (pgdba up --name {} completes it)", cluster().name));
+  model::Conditions& conditions = out.sight.conditions;
   // The direct query replaces what the agents report about etcd.
-  if (std::ranges::any_of(out.machine->etcd, &EtcdSight::healthy))
-    std::erase_if(out.sight.warnings,
-                  [](const std::string& text) { return text.find(": etcd ") != std::string::npos; });
-  if (!out.machine->supervisor->pid)
-    out.sight.problems.emplace_back("the supervisor is not running (pgdba up starts it again)");
+  if (std::ranges::any_of(out.machine->etcd, &EtcdSight::healthy) || !storage.empty())
+    std::erase_if(conditions, wire::is_about_etcd_storage);
+  conditions.append_range(storage);
+  if (cluster().secure_etcd && !cluster().etcd_is_protected())
+    conditions.push_back(model::condition("etcd_tls_incomplete", cluster().name));
+  if (!out.machine->supervisor->pid) conditions.push_back(model::condition("supervisor_down"));
   return out;
 }
 

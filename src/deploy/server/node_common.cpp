@@ -274,7 +274,7 @@ Outcome<void> wait_write(Context& context, const NodeFile& as_known, BootTime de
       // Other servers may have joined since the local list was updated.
       node.servers = newest_servers(context, node);
       target.members = node_target(node).members;
-      return fail(Errc::unavailable, status.problems.empty() ? "no primary yet" : join(status.problems, "; "));
+      return fail(Errc::unavailable, status.problems().empty() ? "no primary yet" : join(status.problems(), "; "));
     }
     const auto secrets = ensure_secrets(node);  // the keeper may have fetched rotated passwords
     if (!secrets) return std::unexpected(secrets.error());

@@ -44,17 +44,16 @@ bool overrides_pooler_address(const NodeFile& node) {
                              changes_pooler_address);
 }
 
-std::string pooler_down_text(const std::string& server) {
-  return fmt::format("the pooler on {} refuses connections to port {}; on that server, run: sudo pgdba start pooler",
-                     server, kPoolerPort);
+model::Condition refusing_pooler(model::Code code, const std::string& server) {
+  return model::make_condition(code, {" on " + server, fmt::format("refusing connections to port {}", kPoolerPort),
+                                      "; on that server, run: sudo pgdba start pooler"});
 }
 
 }  // namespace
 
 void add_pooler_findings(net::Loop& loop, const NodeFile& node, Duration timeout, Sight& status) {
   if (overrides_pooler_address(node)) {
-    status.warnings.emplace_back(
-        "the poolers were not checked, because pooler.local.ini changes their address or port");
+    status.conditions.push_back(model::condition("poolers_not_checked"));
     return;
   }
   const Wait wait(loop.after(timeout), 250ms);
@@ -64,10 +63,11 @@ void add_pooler_findings(net::Loop& loop, const NodeFile& node, Duration timeout
   };
   if ((node.self.role == Role::pooler || agent_responds(node.self)) && pooler_keeps_refusing(loop, "127.0.0.1", wait) &&
       pooler_keeps_refusing(loop, node.self.address, wait))
-    status.problems.push_back(pooler_down_text(node.self.name));
+    status.conditions.push_back(
+        refusing_pooler("pooler_down", node.self.name).with("remedy", "sudo pgdba logs pooler --name " + node.cluster));
   for (const Server& server : node.servers) {
     if (server.name != node.self.name && agent_responds(server) && pooler_keeps_refusing(loop, server.address, wait))
-      status.warnings.push_back(pooler_down_text(server.name));
+      status.conditions.push_back(refusing_pooler("other_pooler_down", server.name));
   }
 }
 

@@ -19,7 +19,7 @@ Outcome<os::Identity> ServerDeployment::owner() const {
 
 void ServerDeployment::check_etcd(Context& context, FullSight& full, Duration timeout) const {
   full.quorum = check_etcd_quorum(context, node_, timeout);
-  for (const auto& problem : full.quorum->problems) full.sight.problems.push_back(problem.text);
+  full.sight.conditions.append_range(full.quorum->problems);
 }
 
 void ServerDeployment::check_poolers(Context& context, Sight& status, Duration timeout) const {

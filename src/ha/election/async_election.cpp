@@ -56,9 +56,7 @@ void AsyncElection::compete(Step& step) {
       !step.lock_was_released() && old != step.self.name && !step.has_voters() && last_primary_.may_run(step, old);
   if (last_primary_.responded_as_primary(step.now, step.budgets.ttl)) {
     step.say("no leader: {} is still a primary", last_primary_.name());
-    step.report_problem(fmt::format(
-        "PostgreSQL on {} still runs as a primary without the leader lock; start its agent, or stop that server",
-        last_primary_.name()));
+    step.report("primary_without_agent", last_primary_.name());
   }
   if (!is_ready(step)) return;
   step.probe_all(300ms);

@@ -117,10 +117,7 @@ static void keep_newer_data(Step& step, uint32_t timeline, const LocalServer& se
   step.say(why);
   keep_timeline(step, timeline, why);
   server.run_standby(step, standby_config(step, model::PgConfig::Upstream::none), why);
-  step.report_problem(fmt::format(
-      "{0}; to keep them, stop the other members and run: pgdba cluster recover --leader {1}; to discard them, run: "
-      "pgdba cluster reinit {1}",
-      why, step.self.name));
+  step.report("writes_kept", why, step.self.name);
 }
 
 void await_forced_recovery(Step& step, const DiskRecord& disk, const LocalServer& server) {
@@ -138,8 +135,7 @@ void await_forced_recovery(Step& step, const DiskRecord& disk, const LocalServer
         "cluster reinit {1}",
         step.leader_name(), step.self.name);
   }
-  step.report_problem(
-      "etcd was restored from a snapshot that is older than this member's data, or recovered without it; " + remedy);
+  step.report("etcd_restored", remedy);
 }
 
 }  // namespace pgdba::ha

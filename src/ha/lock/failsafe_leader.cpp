@@ -127,7 +127,7 @@ void FailsafeLeader::count_consents(Step& step, const model::FailsafeMembers& me
   for (const auto& [name, url] : members) {
     const Reply& reply = outage.replies[name];
     if (!reply.problem.empty()) {
-      step.warn(fmt::format("failsafe mode requires the consent of {}: {}", name, reply.problem));
+      step.report("failsafe_consent_missing", name, reply.problem);
       if (!step.rules.f5_every_member && ++missing * 2 <= members.size()) continue;
     }
     oldest = std::min(oldest, reply.sent_at);

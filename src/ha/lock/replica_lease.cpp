@@ -137,8 +137,7 @@ void ReplicaLease::publish_timeout(Step& step, bool may_write) {
       obstacle = "too few synchronous standbys answer the leader's heartbeats";
     }
     if (obstacle.empty() || tenure_.unobstructed_at == BootTime{}) tenure_.unobstructed_at = step.now;
-    if (step.now > tenure_.unobstructed_at + step.budgets.ttl / 2)
-      step.warn("failure_timeout is not in effect: " + obstacle);
+    if (step.now > tenure_.unobstructed_at + step.budgets.ttl / 2) step.report("replica_lease_inactive", obstacle);
     if (!obstacle.empty()) wanted = {};
   } else {
     tenure_.unobstructed_at = {};

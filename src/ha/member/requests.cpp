@@ -67,10 +67,11 @@ void Requests::receive_reinitialization(Step& step, const Request& request) {
   reinitialization_ = {request.id, request.kind == Request::Kind::reinitialize_from_leader, leads};
 }
 
-void Requests::answer_reinitialization(Step& step, bool ok, const std::string& text, const std::string& why) {
+void Requests::answer_reinitialization(Step& step, bool ok, const std::string& text, const std::string& why,
+                                       bool began) {
   if (!reinitialization_) return;
   answered_reinitialization_ = reinitialization_->id;
-  step.emit(Answer{reinitialization_->id, ok, text}, why);
+  step.emit(Answer{reinitialization_->id, ok, text, began}, why);
   reinitialization_.reset();
 }
 

@@ -32,7 +32,8 @@ class Requests {
   void refuse_restart(Step& step, const std::string& why);
   void receive_reinitialization(Step& step, const Request& request);
   // Does nothing if no reinitialization is pending.
-  void answer_reinitialization(Step& step, bool ok, const std::string& text, const std::string& why);
+  void answer_reinitialization(Step& step, bool ok, const std::string& text, const std::string& why,
+                               bool began = false);
   void refuse_reinitialization_of_leader(Step& step);
   // Stops a standby for a requested restart. Returns true until it has stopped.
   bool stop_standby_for_restart(Step& step) const;

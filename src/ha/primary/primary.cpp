@@ -28,11 +28,8 @@ void Primary::lead(Step& step) {
   missing_wal_.warn(step);
   sync_.warn(step);
   if (std::string obstacle = failover_obstacle(step.keys(), step.sync_wanted()); !obstacle.empty())
-    step.report_problem(std::move(obstacle));
-  if (step.term_is_ours() && step.newest_term() > step.current_term())
-    step.report_problem(
-        "a member has seen a term that etcd has lost, so replicas cannot join; stop the members that report a restored "
-        "etcd, then stop and start this agent");
+    step.report("no_failover_candidate", std::move(obstacle));
+  if (step.term_is_ours() && step.newest_term() > step.current_term()) step.report("etcd_lost_term");
   if (!step.pg().loaded) return step.observe(50ms);
   if (tenure_.note_postmaster(step)) sync_.note_restarted_primary();
   tenure_.set_crashed(false);

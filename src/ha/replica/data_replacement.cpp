@@ -34,7 +34,7 @@ void DataReplacement::completed(Step& step, const Finished& finished) {
     // A failed copy of a replica is repeated from the leader.
     if (!ok && cloned_from_replica() && clone->from == cloned_replica_) return;
     return requests_.answer_reinitialization(
-        step, ok, ok ? "reinitialized" : "reinitialize failed: " + finished.done.text, "clone finished");
+        step, ok, ok ? "reinitialized" : "reinitialize failed: " + finished.done.text, "clone finished", true);
   }
   if (std::exchange(copies_.rewinds_failed_in, copies_.begun_in) != copies_.begun_in) copies_.failed_rewinds = 0;
   copies_.failed_rewinds = ok ? 0 : copies_.failed_rewinds + 1;

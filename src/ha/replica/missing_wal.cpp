@@ -29,11 +29,12 @@ bool MissingWal::detect(Step& step) {
 
 void MissingWal::warn(Step& step) const {
   if (gone().empty()) return;
-  step.warn(step.config().postgresql.clone_on_missing_wal
-                ? gone() + ": this member will be cloned again"
-                : fmt::format("{}, and postgresql.clone_on_missing_wal is off: run pgdba cluster reinit {} to "
-                              "reinitialize this member",
-                              gone(), step.self.name));
+  step.report("wal_missing",
+              step.config().postgresql.clone_on_missing_wal
+                  ? gone() + ": this member will be cloned again"
+                  : fmt::format("{}, and postgresql.clone_on_missing_wal is off: run pgdba cluster reinit {} to "
+                                "reinitialize this member",
+                                gone(), step.self.name));
 }
 
 }  // namespace pgdba::ha

@@ -77,28 +77,30 @@ void WalSource::select_relay(Step& step) {
   if (!relay_.empty() && relay_has_failed(step, chain.from_archive)) avoid_relay(step);
   const bool applies = !requested.empty() && requested != step.self.name && requested != step.leader_name();
   if (!applies || !relay_.empty() || model::is_nostream(step.self.tags)) return;
-  step.warn(fmt::format("following the leader instead of {} (replicatefrom): {}", requested,
-                        chain.cyclic                ? "the tags form a cycle"
-                        : chain.relays.empty()      ? "that member is absent"
-                        : step.now < avoided_until_ ? "no WAL arrived from that member"
-                        : needed ? "this member is needed as a synchronous standby or for a switchover"
-                                 : "that member is not replicating on the leader's timeline"));
+  step.report("relay_not_followed", requested,
+              chain.cyclic                ? "the tags form a cycle"
+              : chain.relays.empty()      ? "that member is absent"
+              : step.now < avoided_until_ ? "no WAL arrived from that member"
+              : needed                    ? "this member is needed as a synchronous standby or for a switchover"
+                                          : "that member is not replicating on the leader's timeline");
 }
 
 void WalSource::warn_of_archive(Step& step) {
   constexpr uint64_t kUnarchived = 64ULL << 20;
   if (!step.running() || !step.pg().loaded || step.pg().loaded->upstream != PgConfig::Upstream::archive) return;
   if (!step.answers().has_archive) {
-    step.warn(
+    step.report(
+        "archive_not_restored",
         "nostream is set without a restore_command, so this member receives no WAL: set one, or run: pgdba backup "
         "enable");
   } else if (stalled_for(step, step.leader_name(), kUnarchived) >= waits::kNextWalFromArchive &&
              step.answers().starved) {
-    step.warn(step.config().site.linked && step.of_remote_primary()
-                  ? "a standby site archives no WAL: remove the nostream tag, then run: pgdba cluster reload"
-                  : fmt::format("the archive does not deliver the WAL at {}: check archive_command and "
-                                "restore_command, or run: pgdba cluster reinit {}",
-                                format_lsn(step.answers().flush_lsn), step.self.name));
+    step.report("archive_not_restored",
+                step.config().site.linked && step.of_remote_primary()
+                    ? "a standby site archives no WAL: remove the nostream tag, then run: pgdba cluster reload"
+                    : fmt::format("the archive does not deliver the WAL at {}: check archive_command and "
+                                  "restore_command, or run: pgdba cluster reinit {}",
+                                  format_lsn(step.answers().flush_lsn), step.self.name));
   }
 }
 

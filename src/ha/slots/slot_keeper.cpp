@@ -26,14 +26,14 @@ void SlotKeeper::completed(const Step& step, const Finished& finished) {
 
 void SlotKeeper::warn(Step& step) const {
   if (step.running()) {
-    for (std::string& warning : Slots::warnings(slots_input(step, lock_.is_owner(step)))) step.warn(std::move(warning));
+    for (model::Condition& warning : Slots::warnings(slots_input(step, lock_.is_owner(step))))
+      step.report(std::move(warning));
   }
   if (step.is_standby() && !step.config().slots.empty()) {
     for (const std::string& name : planner_.plan(slots_input(step, lock_.is_owner(step))).copy)
-      step.warn(fmt::format("{} {} yet; if it is promoted, the consumer loses its pending changes",
-                            model::kSlotNotCopied, name));
+      step.report("slot_not_copied", name);
   }
-  if (!problem_.empty()) step.warn("a configured replication slot is missing: " + problem_);
+  if (!problem_.empty()) step.report("slot_missing", problem_);
 }
 
 model::Status SlotKeeper::status(const Step& step) const {

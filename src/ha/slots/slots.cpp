@@ -220,21 +220,18 @@ model::Status Slots::status(const SlotsInput& in) const {
   return out;
 }
 
-std::vector<std::string> Slots::warnings(const SlotsInput& in) {
-  std::vector<std::string> out;
+model::Conditions Slots::warnings(const SlotsInput& in) {
+  model::Conditions out;
   for (const Slot& slot : in.pg->slots) {
     if (slot.active || slot.temporary) continue;
     const std::string advice = advice_on_inactive_slot(in, slot);
     if (advice.empty()) continue;
     const Lsn end = end_of_wal(*in.pg);
     if (slot.lost && slot.kind.logical) {
-      out.push_back(fmt::format(
-          "WAL required by replication slot {} has been removed: its consumer must start over with a new slot",
-          slot.name));
+      out.push_back(model::condition("slot_lost", slot.name));
     } else if (!slot.lost && slot.restart.bytes != 0 && end.bytes >= slot.restart.bytes + kMuch) {
-      out.push_back(fmt::format("replication slot {} is inactive and retains {:.1f} GB of WAL; {}", slot.name,
-                                static_cast<double>(end.bytes - slot.restart.bytes) / static_cast<double>(kMuch),
-                                advice));
+      const double size = static_cast<double>(end.bytes - slot.restart.bytes) / static_cast<double>(kMuch);
+      out.push_back(model::condition("slot_retains_wal", slot.name, fmt::format("{:.1f} GB", size), advice));
     }
   }
   return out;

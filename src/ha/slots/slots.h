@@ -21,6 +21,7 @@
 
 #include "base/time.h"
 #include "model/cluster.h"
+#include "model/condition.h"
 #include "model/local.h"
 
 namespace pgdba::ha {
@@ -54,7 +55,7 @@ class Slots {
   // The leader's word for `status`: where each reader stands, and whose WAL is kept.
   [[nodiscard]] model::Status status(const SlotsInput& in) const;
   // Of slots without a reader that hold so much WAL that somebody should look.
-  [[nodiscard]] static std::vector<std::string> warnings(const SlotsInput& in);
+  [[nodiscard]] static model::Conditions warnings(const SlotsInput& in);
 
  private:
   struct Wanted {

@@ -99,7 +99,7 @@ void ClusterPromotion::proceed(Step& step) {
   if (step.rules.c5_required_position && step.answers().flush_lsn < required) {
     step.say("not promoted: local WAL ends before {}, where the other site stopped; run: pgdba cluster promote",
              format_lsn(required));
-    step.warn(step.state());
+    step.report("role_change_waiting", step.state());
     const auto has_it = [&](const auto& m) {
       return step.may_take_over(m.first, m.second.value) && m.second.value.xlog_location >= required;
     };
@@ -118,8 +118,7 @@ void ClusterPromotion::proceed(Step& step) {
 
 void ClusterPromotion::warn_of_abandoned_archive(Step& step) {
   const WallTime at = step.keys().term ? step.keys().term->value.archive_abandoned_at : WallTime{};
-  if (at != WallTime{} && step.view.wall < at + waits::kAbandonedArchiveShown)
-    step.warn(model::kPromotedWithoutArchive);
+  if (at != WallTime{} && step.view.wall < at + waits::kAbandonedArchiveShown) step.report("promoted_without_archive");
 }
 
 }  // namespace pgdba::ha

@@ -127,11 +127,12 @@ bool RemoteFollower::replicate(Step& step) {
   const std::optional<PgConfig> want = choose_config(step);
   if (step.site_superseded()) {
     step.say("the other site was promoted, so this site rejects clients; to follow it, run: pgdba cluster demote");
-    step.warn(step.state());
+    step.report("remote_primary_not_followed", step.state());
   } else if (!remote_urls(step).empty() && step.now >= streamed_at_ + waits::kNextWal) {
-    step.warn(
-        "the standby leader is not streaming: " +
-        (step.state() != routine ? step.state() : "check standby_cluster.primary_slot_name and the PostgreSQL log"));
+    step.report("remote_primary_not_followed",
+                "the standby leader is not streaming: " +
+                    (step.state() != routine ? step.state()
+                                             : "check standby_cluster.primary_slot_name and the PostgreSQL log"));
   }
   remote_.warn_of_blocked_clients(step);
   return want && server_.run_standby(step, *want, "leading the standby cluster");

@@ -138,7 +138,8 @@ void RemotePrimary::warn_of_blocked_clients(Step& step) {
       !may_lose_local_wal(step))
     return;
   query(step);
-  step.warn(
+  step.report(
+      "remote_primary_not_followed",
       fmt::format("clients are blocked because the remote primary may lack WAL that this member has (up to {}); check "
                   "standby_cluster.host, or promote one of the two clusters: pgdba cluster promote",
                   format_lsn(end_of_local_wal(step)->lsn)));

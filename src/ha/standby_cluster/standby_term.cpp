@@ -124,7 +124,7 @@ void StandbyTerm::resign(Step& step, const std::string& why) {
 void StandbyTerm::demote_cluster(Step& step) {
   if (demotion_awaits_resume(step)) {
     step.say(kDemotionAwaitsResume);
-    return step.warn(step.state());
+    return step.report("role_change_waiting", step.state());
   }
   step.say(Situation::demotes_cluster);
   step.observe(20ms);

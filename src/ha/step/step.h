@@ -158,8 +158,11 @@ class Step {
     say(fmt::format(text, std::forward<First>(first), std::forward<Rest>(rest)...));
   }
   void say_more(std::string_view text) { decision_.state += text; }
-  void warn(std::string text) { decision_.warnings.push_back(std::move(text)); }
-  void report_problem(std::string text) { decision_.problems.push_back(std::move(text)); }
+  void report(model::Condition condition) { decision_.conditions.push_back(std::move(condition)); }
+  template <class... Values>
+  void report(model::CodeWithFields<sizeof...(Values)> code, Values&&... values) {
+    report(model::condition(code, std::forward<Values>(values)...));
+  }
 
  private:
   const model::ClusterView* keys_;

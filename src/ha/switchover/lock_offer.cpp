@@ -39,7 +39,7 @@ void LockOffer::make_unplanned(Step& step, const std::string& to, Lsn wal_end, c
   step.emit(publication(step, record), why, TxnFor::switchover);
 }
 
-bool LockOffer::cancel(Step& step, const std::string& why) const {
+bool LockOffer::cancel(Step& step, const std::string& why, bool blocked) const {
   using State = model::Switchover::State;
   if (!step.rules.h2_cancel_before_restart || !step.rules.s1_abort_by_cas) return true;
   const auto& key = step.keys().switchover;
@@ -49,6 +49,7 @@ bool LockOffer::cancel(Step& step, const std::string& why) const {
   if (!step.dcs_ready()) return false;
   model::Switchover aborted = open ? key->value : model::Switchover{};
   aborted.from = step.self.name;
+  aborted.blocked = blocked;
   if (!open) aborted.term = step.newest_term();
   aborted.state = State::aborted;
   aborted.reason = why;

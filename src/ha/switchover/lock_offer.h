@@ -26,7 +26,8 @@ class LockOffer {
   void make_unplanned(Step& step, const std::string& to, Lsn wal_end, const std::string& for_history,
                       const std::string& why) const;
   // Returns true once no switchover of this member is open.
-  bool cancel(Step& step, const std::string& why) const;
+  // `blocked`: the cause is an open transaction.
+  bool cancel(Step& step, const std::string& why, bool blocked = false) const;
   // Precedes every start as a primary. Cancels an offer, and returns true once no candidate can take the lock.
   bool none_stands(Step& step) const;
 

@@ -144,8 +144,8 @@ bool Switchover::drain(Step& step, const model::Switchover& record) {
   step.say("switchover to {}: draining", record.to);
   step.observe(20ms);
   if (!step.dcs_ready()) return true;
-  const auto cancel = [&](const std::string& why) {
-    offer_.cancel(step, why);
+  const auto cancel = [&](const std::string& why, bool blocked = false) {
+    offer_.cancel(step, why, blocked);
     return true;
   };
   if (published_at_ == BootTime{}) return cancel("the agent that started the switchover has exited");
@@ -168,7 +168,8 @@ bool Switchover::drain(Step& step, const model::Switchover& record) {
     if (!shuts_down && !terminate_clients_) {
       const std::string& clients = step.keys().poolers.at(*pooler).value.blocked_by;
       return cancel(fmt::format("transactions were still open after the grace period, through pooler {}{}{}", *pooler,
-                                clients.empty() ? "" : ": ", clients));
+                                clients.empty() ? "" : ": ", clients),
+                    true);
     }
   }
   if (!shuts_down && step.now + step.budgets.fast_stop >= published_at_ + std::chrono::milliseconds(record.hold_ms)) {

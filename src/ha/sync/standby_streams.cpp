@@ -162,14 +162,16 @@ void StandbyStreams::warn(Step& step) const {
       return;
     if (step.waits_until(std::max(current_.none_since, lock_.held_since()) + waits::kStandbyStreams)) return;
     // Patroni's text, which operators search for.
-    return step.warn(
+    return step.report(
+        "commits_delayed",
         "No active replication connections from Patroni members and synchronous_mode_strict is requested. Commits will "
         "be delayed.");
   }
   if (!step.has_voters() || !step.answers().replication.empty() || current_.streamed_at == BootTime{} ||
       step.now < current_.streamed_at + waits::kStandbyStreams)
     return;
-  step.warn(
+  step.report(
+      "commits_delayed",
       fmt::format("no standby is streaming: commits wait until one reconnects, or until ttl ({} s) after the last one "
                   "disconnected; the leader then commits without a standby",
                   std::chrono::round<std::chrono::seconds>(step.budgets.ttl).count()));

@@ -12,10 +12,7 @@
 #include "doctor/tables.h"
 #include "ops/diagnosis/doctor_remedies.h"
 #include "os/packages.h"
-#include "wire/backup_plan.h"
-#include "wire/config_json.h"
-#include "wire/flow_problems.h"
-#include "wire/strict_default.h"
+#include "wire/health.h"
 
 namespace pgdba::ops {
 
@@ -24,181 +21,60 @@ namespace {
 using doctor::Fact;
 using doctor::Facts;
 
-// The part that a sentence of `status` begins with, and how that is.
-std::pair<std::string, std::string> part_of(const deploy::FullSight& full, const std::string& text) {
-  for (const MemberSight& member : full.sight.members) {
-    if (text.starts_with(member.name + " ")) return {member.name, member.state};
-    if (text.starts_with(fmt::format("the leader {} ", member.name))) return {member.name, ""};
-  }
-  if (!full.machine) return {};
-  for (const deploy::EtcdSight& member : full.machine->etcd) {
-    if (text.starts_with(member.name + " ")) return {member.name, member.state};
-  }
-  const bool pooler = full.machine->pooler && text.starts_with("the pooler ");
-  return pooler ? std::pair(full.machine->pooler->name, full.machine->pooler->state)
-                : std::pair<std::string, std::string>();
-}
+using model::Condition;
 
-void problem_facts(const deploy::FullSight& full, const std::string& reason, const Commands& commands, Facts& facts) {
-  std::vector<std::string> texts = full.sight.problems;
-  if (!reason.empty()) texts.push_back(reason);
-  // In that case it is unknown whether there is a leader.
-  if (full.sight.answers == 0)
-    std::ranges::replace(texts, std::string("no leader"), std::string("no member is reachable"));
-  for (const std::string& text : texts) {
-    if (full.machine && std::ranges::find(full.machine->etcd_problems, text) != full.machine->etcd_problems.end())
-      continue;
-    if (std::ranges::count(full.sight.flow_problems, text, &wire::FlowProblem::text) > 0) continue;
-    const auto [part, state] = part_of(full, text);
-    Fact fact = commands.row(part).set("text", text).set("part", part).set("state", state);
-    if (const MemberSight* member = full.sight.find(part)) add_remedy(full.sight, *member, fact);
-    if (text.starts_with("the supervisor ")) fact.set("logs", "pgdba up" + commands.flag());
-    if (text.starts_with("the pooler on ")) fact.set("logs", "sudo pgdba logs pooler" + commands.flag());
-    if (full.quorum) {
-      const auto found = std::ranges::find(full.quorum->problems, text, &deploy::EtcdQuorum::Problem::text);
-      if (found != full.quorum->problems.end()) fact.set("remedy", found->remedy);
-    }
-    facts[doctor::kProblems].push_back(std::move(fact));
-  }
-  // `recover` cannot help, and may discard writes, while a setting keeps the members from starting.
-  const auto cannot_start = [](const MemberSight& member) {
+// Without a leader, the next step is `recover`. That cannot help, and can discard writes, while etcd is unusable or a
+// setting keeps the members from starting.
+bool recovery_can_help(const Sight& status) {
+  return !wire::etcd_prevents_recovery(status) && std::ranges::none_of(status.members, [](const MemberSight& member) {
     return member.status && member.status->pgdba && member.status->pgdba->bad_setting &&
            !member.status->pgdba->failure.empty();
-  };
-  if (std::ranges::any_of(full.sight.members, cannot_start))
-    std::erase_if(facts[doctor::kProblems], [](const Fact& problem) { return problem.is("text", "no leader"); });
-}
-
-void flow_facts(const Sight& cluster, const Commands& commands, Facts& facts) {
-  using Kind = wire::FlowProblem::Kind;
-  for (const wire::FlowProblem& problem : cluster.flow_problems) {
-    const char* kind = problem.kind == Kind::stalled ? "stalled" : problem.kind == Kind::commits ? "commits" : "sync";
-    facts[doctor::kFlow].push_back(commands.row(problem.member).set("text", problem.text).set("kind", kind));
-  }
-}
-
-// All members report the same about etcd, and the etcd members of `up` have just been queried directly.
-void warning_facts(const deploy::FullSight& full, const Commands& commands, Facts& facts) {
-  std::set<std::string> etcd;
-  const bool asked = full.machine && std::ranges::any_of(full.machine->etcd, [](const deploy::EtcdSight& member) {
-                       return member.healthy && !member.client_url.empty();
-                     });
-  for (const std::string& text : full.sight.warnings) {
-    const auto reported = [&](const MemberSight& member) { return text.starts_with(member.name + ": "); };
-    if (std::ranges::none_of(full.sight.members, reported))
-      facts[doctor::kWarnings].push_back(commands.row("").set("text", text));
-  }
-  for (const MemberSight& member : full.sight.members) {
-    if (!member.status || !member.status->pgdba) continue;
-    for (const std::string& text : member.status->pgdba->warnings) {
-      if (!text.starts_with("etcd ")) {
-        Fact fact = commands.row(member.name).set("text", text);
-        const std::vector<std::string> words = split(text, ' ');
-        if (text.starts_with("parameter ") && text.find(" was left out: ") != std::string::npos) {
-          fact.set("removal", fmt::format("postgresql.parameters.{}=null", words[1]));
-          fact.set("logs", doctor::fill("pgdba cluster config set {removal:shell}{flag}", fact));
-        }
-        facts[doctor::kWarnings].push_back(std::move(fact));
-      } else if (!asked) {
-        etcd.insert(text);
-      }
-    }
-  }
-  if (full.machine) {
-    etcd.insert(full.machine->etcd_problems.begin(), full.machine->etcd_problems.end());
-    etcd.insert(full.machine->etcd_notes.begin(), full.machine->etcd_notes.end());
-  }
-  for (const std::string& text : etcd) facts[doctor::kEtcd].push_back(commands.row("").set("text", text));
-}
-
-std::string waits_for(const wire::NodeStatus& status) {
-  std::vector<std::string> out;
-  for (const auto& [name, change] : status.pending_restart_reason)
-    out.push_back(fmt::format("{} (currently {}, pending {})", name, change.old_value, change.new_value));
-  return !status.pending_restart ? "" : out.empty() ? "names not reported" : join(out, ", ");
-}
-
-void member_facts(const Sight& cluster, const Commands& commands, Facts& facts) {
-  for (const MemberSight& member : cluster.members) {
-    Fact fact = commands.row(member.name);
-    if (member.status) fact.set("waits_for", waits_for(*member.status));
-    if (member.lag_bytes) fact.set("lag_bytes", static_cast<double>(*member.lag_bytes));
-    if (member.lag_seconds) fact.set("lag_seconds", *member.lag_seconds);
-    facts[doctor::kMembers].push_back(std::move(fact));
-  }
-}
-
-// "a 15.18, b 15.19"; empty where all have the same.
-std::string differing(const std::vector<std::pair<std::string, std::string>>& versions) {
-  std::set<std::string> different;
-  std::vector<std::string> out;
-  for (const auto& [member, version] : versions) {
-    different.insert(version);
-    out.push_back(member + " " + version);
-  }
-  return different.size() > 1 ? join(out, ", ") : "";
-}
-
-// The leader itself reports failures of backups.
-void backup_facts(const Sight& cluster, const std::string& config, const Commands& commands, Facts& facts) {
-  const auto json = wire::parse_json_value(config);
-  if (!json || !cluster.leader_answers || !cluster.leader_sight()->status->pgdba) return;
-  const wire::JsonValue& parameters = (*json)["postgresql"]["parameters"];
-  Fact fact = commands.row("");
-  fact.set("archives", parameters.text("archive_command", "true") != "true" || !parameters["archive_library"].is_null()
-                           ? "t"
-                           : "f");
-  const auto plan = wire::parse_backup_plan((*json)[wire::kBackupKey]);
-  const auto figures = wire::parse_json_value(cluster.leader_sight()->status->pgdba->backup);
-  const bool surveyed = plan && figures && !(*figures)["bytes"].is_null();
-  if (plan && plan->enabled)
-    fact.set("completed", !surveyed ? "unknown" : (*figures)["newest_backup"].is_null() ? "f" : "t");
-  if (surveyed && !fact.is("completed", "f")) {
-    const int64_t newest = figures->integer("newest_backup");
-    fact.set("age", static_cast<double>(wire::epoch_seconds(os::wall_now()) - newest))
-        .set("drilled", (*figures)["drill"].is_null() ? "f" : "t");
-    fact.set("too_old", 2 * static_cast<double>(std::max<std::chrono::seconds>(plan->every, 24h).count()));
-  }
-  facts[doctor::kBackups].push_back(std::move(fact));
-}
-
-void cluster_facts(const Sight& cluster, const std::string& config, const Commands& commands, Facts& facts) {
-  if (cluster.answers == 0) return;
-  std::vector<std::pair<std::string, std::string>> programs, servers;
-  for (const MemberSight& member : cluster.members) {
-    if (!member.status) continue;
-    const wire::NodeStatus& status = *member.status;
-    programs.emplace_back(member.name, status.pgdba ? status.pgdba->version : "Patroni " + status.patroni_version);
-    if (status.server_version)
-      servers.emplace_back(member.name,
-                           fmt::format("{}.{}", *status.server_version / 10000, *status.server_version % 10000));
-  }
-  Fact fact = commands.row("");
-  fact.set("members", static_cast<double>(cluster.members.size())).set("paused", cluster.pause ? "t" : "f");
-  fact.set("programs", differing(programs)).set("servers", differing(servers));
-  if (cluster.standby_cluster()) return facts[doctor::kCluster].push_back(std::move(fact));  // no commits, no backups
-  if (cluster.leader_answers && cluster.leader_sight()->flow() == nullptr && wire::has_sync_candidate(cluster))
-    fact.set("in_sync", static_cast<double>(std::ranges::count_if(cluster.members, &MemberSight::in_sync)));
-  if (auto read = wire::parse_dynamic_config(config)) {
-    fact.set("mode", read->config.synchronous_mode == model::SyncMode::off ? "off" : "on");
-    const auto runs_pgdba = [](const MemberSight& member) { return member.status && member.status->pgdba; };
-    const wire::JsonValue stored = wire::parse_json_value(config).value_or(wire::JsonValue());
-    if (std::ranges::all_of(cluster.members, runs_pgdba) && stored["synchronous_mode_strict"].is_null() &&
-        stored[wire::kStrictKey]["default"].is_null())
-      fact.set("strict", "unset");
-    const auto is_remote = [&](const MemberSight& member) { return member.host != cluster.members.front().host; };
-    if (std::ranges::all_of(cluster.members, runs_pgdba) && std::ranges::any_of(cluster.members, is_remote))
-      fact.set("replica_lease", read->config.failure_timeout > Duration{} ? "on" : "off");
-  }
-  facts[doctor::kCluster].push_back(std::move(fact));
-  backup_facts(cluster, config, commands, facts);
-}
-
-// `recover` must write to etcd, and may discard writes that would be available again once etcd is.
-void remove_recovery_advice(Facts& facts) {
-  std::erase_if(facts[doctor::kProblems], [](const Fact& problem) {
-    return problem.is("text", "no leader") || problem.text("text").find("cluster recover") != std::string::npos;
   });
+}
+
+std::string quorum_remedy(const deploy::FullSight& full, const Condition& lost, const Commands& commands) {
+  if (std::string remedy = lost.field("remedy"); !remedy.empty()) return remedy;
+  if (!full.machine || !lost.field("doubt").empty()) return commands.look_at_etcd();
+  const auto& etcd = full.machine->etcd;
+  const auto frozen = std::ranges::find(etcd, "frozen", &deploy::EtcdSight::state);
+  const bool all_run = !etcd.empty() && std::ranges::all_of(etcd, [](const deploy::EtcdSight& member) {
+    return member.state == "running";
+  });
+  const std::string verb = frozen != etcd.end()      ? "thaw " + frozen->name
+                           : all_run                 ? "logs " + etcd.front().name
+                           : full.sight.answers == 0 ? "up"
+                                                     : "start";
+  return "pgdba " + verb + commands.flag();
+}
+
+void add_problem_fact(const Sight& status, const Condition& problem, Fact fact, Facts& facts) {
+  if (problem.is("no_leader") && status.answers == 0) {  // then it is unknown whether there is one
+    fact.set("code", "").set("text", "no member is reachable");
+  } else if (problem.is("no_leader") && !recovery_can_help(status)) {
+    return;
+  }
+  fact.set("part", problem.member).set("state", problem.field("state"));
+  const MemberSight* member = status.find(problem.member);
+  if (member != nullptr && problem.is_any_of({"member_down", "not_streaming", "leader_not_primary",
+                                              "standby_leader_down", "unusable_setting"}))
+    add_remedy(status, *member, fact);
+  if (problem.is("supervisor_down")) fact.set("logs", "pgdba up" + fact.text("flag"));
+  if (const std::string remedy = problem.field("remedy"); !remedy.empty() && problem.field("reporters").empty())
+    fact.set("remedy", remedy);
+  facts[doctor::kProblems].push_back(std::move(fact));
+}
+
+void add_warning_fact(const Condition& warning, Fact fact, Facts& facts) {
+  const std::string subject = warning.field("slot") + warning.field("file") + warning.field("setting");
+  fact.set("subject", subject.empty() ? warning.code : subject);
+  // The finding names its member separately.
+  if (const std::string reporter = warning.field("reporters"); !reporter.empty())
+    fact.set("text", warning.text.substr(reporter.size() + 2));
+  if (warning.is("setting_rejected") && !subject.empty()) {
+    fact.set("removal", fmt::format("postgresql.parameters.{}=null", subject));
+    fact.set("logs", doctor::fill("pgdba cluster config set {removal:shell}{flag}", fact));
+  }
+  facts[doctor::kWarnings].push_back(std::move(fact));
 }
 
 }  // namespace
@@ -226,49 +102,22 @@ doctor::Fact Commands::row(const std::string& part) const {
   return out;
 }
 
-void status_facts(const deploy::FullSight& full, const std::string& config, const std::string& reason,
-                  const Commands& commands, Facts& facts) {
-  problem_facts(full, reason, commands, facts);
-  flow_facts(full.sight, commands, facts);
-  warning_facts(full, commands, facts);
-  if (std::ranges::any_of(facts[doctor::kEtcd],
-                          [](const Fact& row) { return row.text("text").starts_with("etcd is full"); }))
-    remove_recovery_advice(facts);
-  member_facts(full.sight, commands, facts);
-  cluster_facts(full.sight, config, commands, facts);
-}
-
-void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& commands, Facts& facts) {
-  const std::string lost = "etcd has no quorum";
-  const Sight& cluster = full.sight;
-  // If etcd cannot be queried directly, the members' reports are used. A lock that has just expired does not count,
-  // because etcd reported that expiry.
-  const auto deaf = [&](const MemberSight& member) {
-    if (!member.status) return true;
-    const auto heard = member.status->dcs_last_seen;
-    return member.status->cluster_unlocked && heard &&
-           now - WallTime(std::chrono::seconds(*heard)) > (member.status->pgdba ? 10s : 30s);
-  };
-  Fact fact = commands.row("");
-  if (full.machine && std::ranges::find(cluster.problems, lost) != cluster.problems.end()) {
-    const auto& etcd = full.machine->etcd;
-    const auto frozen = std::ranges::find(etcd, "frozen", &deploy::EtcdSight::state);
-    const bool all_run = !etcd.empty() && std::ranges::all_of(etcd, [](const deploy::EtcdSight& member) {
-      return member.state == "running";
-    });
-    const std::string verb = frozen != etcd.end()   ? "thaw " + frozen->name
-                             : all_run              ? "logs " + etcd.front().name
-                             : cluster.answers == 0 ? "up"
-                                                    : "start";
-    fact.set("text", lost).set("fix", "pgdba " + verb + commands.flag());
-  } else if (cluster.answers > 0 && std::ranges::all_of(cluster.members, deaf)) {
-    fact.set("text", lost + ", or the responding members cannot reach it").set("fix", commands.look_at_etcd());
-  } else {
-    return;
+void condition_facts(const deploy::FullSight& full, const Commands& commands, Facts& facts) {
+  for (const Condition& condition : full.sight.conditions) {
+    if (condition.fields.contains("finding") || condition.is("paused")) continue;  // a check has found it
+    Fact fact = commands.row(condition.member).set("code", condition.code).set("text", condition.text);
+    if (condition.is("etcd_no_quorum")) {
+      facts[doctor::kQuorum].push_back(fact.set("fix", quorum_remedy(full, condition, commands)));
+    } else if (wire::is_about_etcd_storage(condition)) {
+      facts[doctor::kEtcd].push_back(std::move(fact));
+    } else if (condition.is_any_of({"commits_waiting", "replica_stalled", "no_sync_standby"})) {
+      facts[doctor::kFlow].push_back(std::move(fact));
+    } else if (condition.degrades()) {
+      add_problem_fact(full.sight, condition, std::move(fact), facts);
+    } else {
+      add_warning_fact(condition, std::move(fact), facts);
+    }
   }
-  facts[doctor::kQuorum].push_back(std::move(fact));
-  std::erase_if(facts[doctor::kProblems], [&](const Fact& problem) { return problem.text("text").starts_with(lost); });
-  remove_recovery_advice(facts);
 }
 
 void disk_facts(const deploy::LocalFiles& files, const Commands& commands, Facts& facts) {

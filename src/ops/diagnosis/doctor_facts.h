@@ -28,13 +28,10 @@ class Commands {
   std::string flag_;
 };
 
-// `config`: the dynamic configuration, as JSON; `reason`: why there is no leader.
-void status_facts(const deploy::FullSight& full, const std::string& config, const std::string& reason,
-                  const Commands& commands, doctor::Facts& facts);
+// The status's own conditions, with their remedies.
+void condition_facts(const deploy::FullSight& full, const Commands& commands, doctor::Facts& facts);
 // Free space where this machine keeps the cluster.
 void disk_facts(const deploy::LocalFiles& files, const Commands& commands, doctor::Facts& facts);
-// To be called after status_facts(), of which it takes back what only follows from a lost etcd.
-void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& commands, doctor::Facts& facts);
 void certificate_facts(const std::vector<deploy::CertificateExpiry>& certificates, WallTime now,
                        const Commands& commands, doctor::Facts& facts);
 // `ahead`: the offset of each member's clock from the local one.

@@ -3,10 +3,10 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <map>
+#include <functional>
 
 #include "base/text.h"
-#include "doctor/disks.h"
+#include "doctor/status_facts.h"
 #include "doctor/tables.h"
 #include "ops/config_access.h"
 #include "ops/diagnosis/doctor_facts.h"
@@ -16,7 +16,6 @@
 #include "ops/recover.h"
 #include "wire/access_settings.h"
 #include "wire/backup_plan.h"
-#include "wire/data_flow.h"
 
 namespace pgdba::ops {
 
@@ -93,50 +92,34 @@ void dead_row_facts(net::Loop& loop, Examination& seen, const Commands& commands
   }
 }
 
-// Returns the response of each member to GET /metrics, which has its disks, and reads the dynamic configuration.
-std::map<std::string, std::string> fetch_config_and_metrics(Rest& rest, Examination& seen, Duration timeout,
-                                                            bool thorough) {
-  std::map<std::string, std::string> metrics;
+std::string fetch_config(Rest& rest, const Examination& seen, Duration timeout, bool thorough) {
   const std::string endpoint = client::best_endpoint(seen.full.sight);
-  if (endpoint.empty()) return metrics;
-  std::vector<std::string> names;
+  if (endpoint.empty()) return {};
   // `status` sends the password only to a cluster of this machine.
-  std::vector<client::Call> calls = {{.url = endpoint + "/config", .login = thorough || !seen.files.passfile.empty()}};
-  for (const MemberSight& member : seen.full.sight.members) {
-    if (!member.status || !member.status->pgdba) continue;
-    names.push_back(member.name);
-    calls.push_back({.url = member.endpoint + "/metrics"});
-  }
-  const auto answers = rest.calls(calls, timeout);
-  if (answers[0] && answers[0]->status == 200) seen.config = answers[0]->body;
-  if (answers[0] && (answers[0]->status == 401 || answers[0]->status == 403) && !thorough) {
-    const auto summary = rest.call({.url = endpoint + std::string(wire::kConfigSummary)}, timeout);
-    if (summary && summary->status == 200) seen.config = summary->body;
-  }
-  for (size_t i = 0; i < names.size(); ++i) {
-    if (answers[i + 1] && answers[i + 1]->status == 200) metrics[names[i]] = answers[i + 1]->body;
-  }
-  return metrics;
+  auto response = rest.call({.url = endpoint + "/config", .login = thorough || !seen.files.passfile.empty()}, timeout);
+  if (response && (response->status == 401 || response->status == 403) && !thorough)
+    response = rest.call({.url = endpoint + std::string(wire::kConfigSummary)}, timeout);
+  return response && response->status == 200 ? response->body : "";
 }
 
 // The disks that disk_facts() has not found: those of other machines, of tablespaces, and those the caller cannot read.
-void reported_disk_facts(const std::map<std::string, std::string>& metrics, const Deployment& deployment,
-                         const Commands& commands, Examination& seen) {
+void reported_disk_facts(const Deployment& deployment, const Commands& commands, Examination& seen) {
+  const auto is_local = [&](const std::string& member) {
+    return std::ranges::contains(seen.files.data_dirs, member, &deploy::LocalFiles::Entry::name);
+  };
+  const auto row = [&](const std::string& member) {
+    const std::string look = deployment.hints(member).disk_usage;
+    return commands.row(member).set("look", look.empty() ? "df -h" : look);
+  };
+  doctor::add_reported_disks(seen.full.sight, row, seen.facts);
+  std::erase_if(seen.facts[doctor::kFarDisks], [&](const doctor::Fact& disk) {
+    const auto same = [&](const doctor::Fact& other) { return other.number("total") == disk.number("total"); };
+    return is_local(disk.member) && std::ranges::any_of(seen.facts[doctor::kDisks], same);
+  });
   std::vector<std::string> silent;
   for (const MemberSight& member : seen.full.sight.members) {
-    if (!member.status) continue;
-    const bool local = std::ranges::count(seen.files.data_dirs, member.name, &deploy::LocalFiles::Entry::name) > 0;
-    doctor::Fact row = commands.row(member.name);
-    const std::string look = deployment.hints(member.name).disk_usage;
-    row.set("look", look.empty() ? "df -h" : look);
-    const auto text = metrics.find(member.name);
-    const auto disks = doctor::disks_in(text == metrics.end() ? "" : text->second, row);
-    if (disks.empty() && !local) silent.push_back(member.name);
-    for (const doctor::Fact& disk : disks) {
-      const auto same = [&](const doctor::Fact& other) { return other.number("total") == disk.number("total"); };
-      if (!local || std::ranges::none_of(seen.facts[doctor::kDisks], same))
-        seen.facts[doctor::kFarDisks].push_back(disk);
-    }
+    if (member.status && !is_local(member.name) && (!member.status->pgdba || member.status->pgdba->disks.empty()))
+      silent.push_back(member.name);
   }
   if (!silent.empty())
     seen.unknown.push_back({"", fmt::format("disk usage of {} can only be checked locally", join(silent, ", "))});
@@ -185,30 +168,6 @@ bool has_unmarked_access_rules(const std::string& config) {
   return !json["postgresql"]["pg_hba"].is_null() && !json[wire::kAccessKey].boolean("pg_hba");
 }
 
-void add_findings_to_status(Examination& seen) {
-  Sight& status = seen.full.sight;
-  const doctor::StatusFindings found = doctor::judge_for_status(seen.facts);
-  if (std::ranges::count(found.problems, "disk", &doctor::Finding::check) > 0) {
-    const auto repeats = [](const std::string& text) { return text.find(wire::kDiskIsFull) != std::string::npos; };
-    std::erase_if(status.problems, repeats);
-    std::erase_if(seen.facts[doctor::kProblems], [&](const doctor::Fact& row) { return repeats(row.text("text")); });
-  }
-  const bool quorum_listed = std::ranges::any_of(
-      status.problems, [](const std::string& text) { return text.starts_with("etcd has no quorum"); });
-  // The agents report a full etcd as a warning, but it prevents a failover.
-  const auto etcd_is_full = [](const std::string& text) { return text.find("(alarm NOSPACE)") != std::string::npos; };
-  if (std::ranges::any_of(status.warnings, etcd_is_full) && std::ranges::none_of(status.problems, etcd_is_full))
-    status.problems.emplace_back("etcd is full, so failover is not possible; see pgdba doctor");
-  if (std::ranges::any_of(status.problems, [](const std::string& text) { return text.starts_with("etcd is full"); }))
-    std::erase_if(status.problems,
-                  [](const std::string& text) { return text.find("cluster recover") != std::string::npos; });
-  // A command can contain "|", which separates the performance data in the output of --check.
-  for (const doctor::Finding& finding : found.problems) {
-    if (finding.check != "quorum" || !quorum_listed) status.problems.push_back(finding.text + "; see pgdba doctor");
-  }
-  for (const doctor::Finding& finding : found.warnings) status.warnings.push_back(finding.text + "; see pgdba doctor");
-}
-
 // Everything that needs no SQL connection. `thorough` also waits for facts that are slow to get.
 Examination examine_without_sql(Context& context, Rest& rest, const Deployment& deployment, Duration timeout,
                                 bool thorough) {
@@ -218,7 +177,7 @@ Examination examine_without_sql(Context& context, Rest& rest, const Deployment& 
   const Sight& status = seen.full.sight;
   seen.files = deployment.files();
   // These members have just responded.
-  const auto metrics = fetch_config_and_metrics(rest, seen, std::max<Duration>(timeout, 2s), thorough);
+  seen.config = fetch_config(rest, seen, std::max<Duration>(timeout, 2s), thorough);
   if (thorough) await_backup_figures(rest, deployment, seen, timeout);
   deployment.check_etcd(context, seen.full, timeout);
   deployment.check_poolers(context, seen.full.sight, timeout);
@@ -228,9 +187,9 @@ Examination examine_without_sql(Context& context, Rest& rest, const Deployment& 
     seen.connections.push_back(inspection_connection(deployment, status, i));
   skip_stopped_members(seen);
   const Commands commands(deployment, status, seen.connections);
-  const std::string reason = why_nobody_leads(rest, deployment.target(), status, timeout);
-  status_facts(seen.full, seen.config, reason, commands, seen.facts);
-  quorum_facts(seen.full, asked_at, commands, seen.facts);
+  if (std::string reason = why_nobody_leads(rest, deployment.target(), status, timeout); !reason.empty())
+    seen.full.sight.conditions.push_back(model::condition("no_election", std::move(reason)));
+  doctor::add_status_facts(status, seen.config, asked_at, std::bind_front(&Commands::row, &commands), seen.facts);
   disk_facts(seen.files, commands, seen.facts);
   if (thorough || etcd_responds(seen.full))
     certificate_facts(deployment.certificates(context), context.loop.wall_now(), commands, seen.facts);
@@ -240,18 +199,13 @@ Examination examine_without_sql(Context& context, Rest& rest, const Deployment& 
     seen.facts[doctor::kEtcdAccess].push_back(std::move(fact));
   }
   note_silence(seen);
-  reported_disk_facts(metrics, deployment, commands, seen);
+  reported_disk_facts(deployment, commands, seen);
   ineffective_setting_facts(status, seen.config, commands, seen.facts);
   const bool generated = !seen.files.passfile.empty();
   if (thorough || (generated && etcd_responds(seen.full) && has_unmarked_access_rules(seen.config)))
     access_facts(rest, status, seen.config, commands.row(""), seen.facts);
-  if (!reason.empty()) seen.full.sight.problems.push_back(reason);
-  add_findings_to_status(seen);
-  for (const MemberSight& member : status.members) {
-    if (member.status && member.status->pgdba && !metrics.contains(member.name))
-      seen.full.sight.warnings.push_back(
-          fmt::format("could not check the disks of {}: GET /metrics failed", member.name));
-  }
+  doctor::complete_conditions(seen.full.sight, seen.facts, asked_at);
+  condition_facts(seen.full, commands, seen.facts);
   return seen;
 }
 

@@ -83,7 +83,7 @@ Outcome<void> plan_upgrade(UpgradeSession& session) {
   if (auto primary = require_primary(*session.site.action, "upgrade PostgreSQL"); !primary) return primary;
   if (status.pause) return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
   if (!status.healthy())
-    return give_up(Exit::refused, "the cluster must be healthy: " + join(status.problems, "; "), "pgdba doctor");
+    return give_up(Exit::refused, "the cluster must be healthy: " + join(status.problems(), "; "), "pgdba doctor");
   const auto settings = upgrade_settings(session);
   if (!settings) return std::unexpected(settings.error());
   const auto kept = choose_kept_member(session);

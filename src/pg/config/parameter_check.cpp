@@ -94,6 +94,7 @@ class ParameterCheck {
 
   void warn(std::string_view name, std::string_view message) {
     checked_.warnings.push_back(fmt::format("parameter {} was left out: {}", name, message));
+    checked_.names[checked_.warnings.back()] = name;
   }
 
   bool remove_named(const Messages& errors) {

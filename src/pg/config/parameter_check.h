@@ -13,7 +13,8 @@ namespace pgdba::pg {
 
 struct CheckedParameters {
   std::map<std::string, std::string> good;
-  std::vector<std::string> warnings;  // one for each parameter that was left out
+  std::vector<std::string> warnings;           // one for each parameter that was left out
+  std::map<std::string, std::string> names{};  // by warning, for the parameters that PostgreSQL has rejected
 };
 
 // Runs postgres once if all parameters are valid. `directory` is any that exists.

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness.conditions import metric_codes
 from harness.journal import Journal
 from harness.processes import paused
 from harness.waiting import wait_until
@@ -70,6 +71,7 @@ def test_a_full_etcd_stops_nobody(cluster):
             assert told and "failover is not possible" in told[0] and "etcdctl alarm disarm" in told[0]
             remote = ("status", "--check", "--patroni-url", f"http://127.0.0.1:{leader.rest_port}")
             wait_until("--check fails on the agents' reports alone", 90, lambda: "etcd is full" in cluster.run(*remote, code=1).out, every=1)
+            wait_until("the metric has it", 60, lambda: metric_codes(f"http://127.0.0.1:{leader.rest_port}") == {"etcd_full"})
             assert "can still take effect" in cluster.run("cluster", "switchover", "--yes", code=1).err
         assert started(leader) == since
         journal.verify().check(at_least=20)

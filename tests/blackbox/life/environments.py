@@ -35,6 +35,10 @@ class Member:
     def pooler(self):
         return f"host={self.host} port=6432"
 
+    @property
+    def origin(self):
+        return f"{'https' if self.directory == SERVER_DIRECTORY else 'http'}://{self.host}:{8008 + self.port - 5432}"
+
     def data_version(self):
         return int(self.machine.path(f"{self.directory}/data/PG_VERSION").read_text())
 

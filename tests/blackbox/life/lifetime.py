@@ -2,10 +2,12 @@
 import contextlib
 import copy
 import dataclasses
+import itertools
 import subprocess
 import time
 import traceback
 
+from harness.conditions import await_agreement
 from harness.restore_oracle import Contents, read_contents
 from harness.waiting import wait_until
 
@@ -42,7 +44,7 @@ class Life:
         self.environment = ENVIRONMENTS[setup.environment](setup, transcript)
         self.operator, self.ledger = Operator(self), Ledger(self.environment, direct=setup.own_archive)
         self.workload, self.credentials = database.Workload(self), Credentials()
-        self.has_schema = False
+        self.has_schema, self.checks = False, itertools.count()
         self.parameters = {}  # those that the steps have set
         self.physical_slots, self.storage = set(), None
         self.restore_points, self.rollback_point = [], None
@@ -114,6 +116,8 @@ class Life:
         self.heal()
         self.state = dataclasses.replace(self.state, paused=self.paused)
         self.ledger.wait_for_write(120)
+        observer = self.running[next(self.checks) % len(self.running)]
+        await_agreement(observer.origin, lambda: self.status(observer.machine))
         self.check_data(self.primary.address)
         self.credentials.check(self)
         require(bool(self.kept) != self.state.complete, "effect", f"the upgrade is {self.state.upgrade}, but the kept members are {self.kept}")

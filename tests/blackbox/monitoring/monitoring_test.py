@@ -23,6 +23,7 @@ JOBS = {"pgdba": ["pg-primary", "pg-replica-1", "pg-replica-2"], "postgres": ["p
 DASHBOARDS = sorted((FILES / "dashboards").glob("*.json"))
 NO_TLS = "pgdba_certificate_end_time"  # a cluster of `up` has no certificate
 NO_BACKUPS = {"PgdbaArchiveGap", "PgdbaBackupDamaged", "PgdbaDrillFailed"}  # their metrics exist only while backups are enabled
+NO_CONDITIONS = {"PgdbaPaused", "PgdbaProblem"}  # a healthy cluster has no such series; conditions_test.py reads them
 
 
 def promtool(*arguments):
@@ -70,7 +71,7 @@ def test_each_query_has_an_answer_and_down_leaves_nothing(make_cluster):
         with open(f"{node.data}.pgdba/last_backup", "w"):
             pass
     questions = {f"{name}: {rule['expr']}": as_question(rule["expr"]) for name, rule in rules().items()
-                 if NO_TLS not in rule["expr"] and name not in NO_BACKUPS and not name.startswith("PgdbaSite")}  # `up` has one site
+                 if NO_TLS not in rule["expr"] and name not in NO_BACKUPS | NO_CONDITIONS and not name.startswith("PgdbaSite")}  # `up` has one site
     for path in DASHBOARDS:
         for query in queries_of(json.loads(path.read_text())):
             questions[f"{path.name}: {query}"] = as_question(query.replace("$cluster", cluster.name).replace("$__rate_interval", "1m"))

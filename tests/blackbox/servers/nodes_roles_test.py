@@ -60,7 +60,7 @@ def restart_pooler(server):
 @pytest.mark.parametrize("host", ["replica", "app"])
 def test_a_pooler_that_cannot_start_is_reported(cluster, host):
     server, ini = getattr(cluster, host), f"{CONFIG_DIR}/pooler.local.ini"
-    finding = f"the pooler on {server.name} refuses connections"
+    finding = f"the pooler on {server.name} is refusing connections"
     server.pgdba("stop", "pooler")
     server.command("sed", "-i", "1i pool_mode = misspelled\\nlisten_port = 6432", ini)
     try:

@@ -68,6 +68,18 @@ struct Flow : ::testing::Test {
   }
 };
 
+TEST_F(Flow, the_replay_lag_is_the_age_of_the_oldest_wal_that_is_not_replayed) {
+  answers.replay_lsn = Lsn{900};
+  EXPECT_EQ(read(5).replay_lag_ms, std::nullopt) << "the age of WAL from before the first reading is unknown";
+  answers.replay_lsn = Lsn{1000};
+  EXPECT_EQ(read(60).replay_lag_ms, 0);
+  const auto receive = [&] { answers.flush_lsn.bytes += 10; };
+  EXPECT_EQ(read(6, receive).replay_lag_ms, 5'000);
+  answers.replay_lsn = Lsn{1030};
+  EXPECT_EQ(read(1).replay_lag_ms, 3'000);
+  EXPECT_EQ(read(10'000, receive).replay_lag_ms, 10'003'000);
+}
+
 TEST_F(Flow, idle_time_does_not_count_towards_a_stall) {
   EXPECT_EQ(read(60).stalled_ms, Stalls{});
   member("a").xlog_location = Lsn{2000};

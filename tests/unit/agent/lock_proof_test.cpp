@@ -38,7 +38,7 @@ class OldAndFull final : public dcs::Store {
   void accept_cluster(uint64_t) override {}
   uint64_t raft_term() const override { return store_.raft_term(); }
   bool no_space() const override { return true; }
-  const dcs::Findings& findings() const override { return store_.findings(); }
+  const model::Conditions& findings() const override { return store_.findings(); }
 
  private:
   dcs::Store& store_;

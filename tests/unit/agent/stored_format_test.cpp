@@ -46,8 +46,8 @@ struct FakeStore : dcs::Store {
   }
   uint64_t raft_term() const override { return 1; }
   bool no_space() const override { return false; }
-  const dcs::Findings& findings() const override { return nothing; }
-  dcs::Findings nothing;
+  const model::Conditions& findings() const override { return nothing; }
+  model::Conditions nothing;
 };
 
 struct StoredFormat : ::testing::Test {

@@ -104,15 +104,15 @@ TEST(Compose, a_member_that_is_silent_is_shown_and_its_numbers_are_unknown) {
   EXPECT_EQ(sight.find("c")->state, "unreachable");
   EXPECT_EQ(sight.find("c")->lag_bytes, std::nullopt);
   EXPECT_EQ(sight.find("c")->lag_seconds, std::nullopt);
-  EXPECT_EQ(sight.problems, std::vector<std::string>{"c is unreachable"});
+  EXPECT_EQ(sight.problems(), std::vector<std::string>{"c is unreachable"});
 }
 
 TEST(Compose, what_a_member_warns_of_bears_its_name_and_makes_nobody_ill) {
   wire::NodeStatus warns = primary("a", 1000);
   warns.pgdba = wire::PgdbaStatus{};
-  warns.pgdba->warnings = {"a slot holds much WAL"};
+  warns.pgdba->conditions = {{"", model::Severity::warning, "", "a slot holds much WAL"}};
   Sight sight = sight_of({answer(warns, "a"), answer(replica("b", 1000, 1000), "a"), answer(replica("c", 1000, 1000), "a")});
-  EXPECT_EQ(sight.warnings, std::vector<std::string>{"a: a slot holds much WAL"});
+  EXPECT_EQ(sight.warnings(), std::vector<std::string>{"a: a slot holds much WAL"});
   EXPECT_TRUE(sight.healthy());
 }
 
@@ -133,7 +133,7 @@ TEST(Compose, no_leader_is_unhealthy_even_when_an_old_report_names_one) {
   Sight sight = sight_of({silent("a"), answer(b, "a"), answer(c, "a")});
   EXPECT_EQ(sight.leader, std::nullopt);
   EXPECT_FALSE(sight.healthy());
-  EXPECT_EQ(sight.problems.front(), "no leader");
+  EXPECT_EQ(sight.problems().front(), "no leader");
   EXPECT_NE(sight.find("a")->role, "leader");
 }
 
@@ -142,7 +142,7 @@ TEST(Compose, a_leader_that_does_not_answer_is_no_healthy_cluster) {
   EXPECT_EQ(sight.leader, "a");
   EXPECT_FALSE(sight.leader_answers);
   EXPECT_FALSE(sight.healthy());
-  EXPECT_EQ(sight.problems.front(), "the leader a is not responding");
+  EXPECT_EQ(sight.problems().front(), "the leader a is not responding");
 }
 
 TEST(Compose, the_primary_with_the_lock_is_believed_before_a_member_that_is_behind) {
@@ -157,16 +157,16 @@ TEST(Compose, two_primaries_are_named) {
   auto old = primary("a", 900);
   Sight sight = sight_of({answer(old, "b"), answer(primary("b", 1000), "b"), answer(replica("c", 1000, 1000), "b")});
   EXPECT_FALSE(sight.healthy());
-  ASSERT_EQ(sight.problems.size(), 2u);
-  EXPECT_EQ(sight.problems[0], "a runs as primary without the leader lock");
-  EXPECT_NE(sight.problems[1].find("a, b"), std::string::npos);
+  ASSERT_EQ(sight.problems().size(), 2u);
+  EXPECT_EQ(sight.problems()[0], "a runs as primary without the leader lock");
+  EXPECT_NE(sight.problems()[1].find("a, b"), std::string::npos);
 }
 
 TEST(Compose, a_replica_on_another_timeline_is_a_problem) {
   auto c = replica("c", 1000, 1000);
   c.timeline = 2;
   Sight sight = sight_of({answer(primary("a", 1000), "a"), answer(replica("b", 1000, 1000), "a"), answer(c, "a")});
-  EXPECT_EQ(sight.problems, std::vector<std::string>{"c is on timeline 2, the leader on 1"});
+  EXPECT_EQ(sight.problems(), std::vector<std::string>{"c is on timeline 2, the leader on 1"});
 }
 
 TEST(Compose, since_when_the_leader_leads_comes_from_the_history) {
@@ -189,14 +189,14 @@ TEST(Compose, a_member_that_was_not_queried_streams_only_if_the_leader_lists_it)
   MemberAnswers leader = answer(a, "a");
   for (const char* state : {"running", "streaming"}) {
     for (wire::MemberReport& member : leader.report->members) member.state = state;
-    EXPECT_EQ(sight_of({leader}).problems, std::vector<std::string>{"c is running but not streaming"}) << state;
+    EXPECT_EQ(sight_of({leader}).problems(), std::vector<std::string>{"c is running but not streaming"}) << state;
   }
   wire::MemberReport& c = leader.report->members.back();
   ASSERT_EQ(c.name, "c");
   for (const auto& [source, state, healthy] : {std::tuple("b", "streaming", true), {"b", "running", false}, {"a", "streaming", false}}) {
     c.tags.other["replicatefrom"] = "\"" + std::string(source) + "\"";
     c.state = state;
-    EXPECT_EQ(sight_of({leader}).problems.empty(), healthy) << source << " " << state;
+    EXPECT_EQ(sight_of({leader}).problems().empty(), healthy) << source << " " << state;
   }
 }
 
@@ -213,7 +213,7 @@ TEST(Compose, an_old_patroni_streams_when_its_leader_says_so) {
   b.replication_state = c.replication_state = "";
   Sight sight = sight_of({answer(a, "a"), answer(b, "a"), answer(c, "a")});
   EXPECT_EQ(sight.find("b")->state, "streaming");
-  EXPECT_EQ(sight.problems, std::vector<std::string>{"c is running but not streaming"});
+  EXPECT_EQ(sight.problems(), std::vector<std::string>{"c is running but not streaming"});
 }
 
 TEST(MemberName, of_a_patroni_that_does_not_say_it) {
@@ -244,7 +244,7 @@ TEST(Compose, a_member_without_an_endpoint_is_believed_from_the_report) {
   auto a = answer(status, "a");
   std::vector<Registered::Member> members = {a.asked, {"b", ""}, {"c", ""}};
   Sight sight = compose(members, {a}, kNow);
-  EXPECT_TRUE(sight.healthy()) << (sight.problems.empty() ? "" : sight.problems.front());
+  EXPECT_TRUE(sight.healthy()) << (sight.problems().empty() ? "" : sight.problems().front());
   EXPECT_EQ(sight.find("b")->state, "streaming");
   EXPECT_EQ(sight.find("b")->lag_bytes, std::nullopt);
 }

@@ -70,8 +70,8 @@ struct FakeStore : dcs::Store {
   }
   uint64_t raft_term() const override { return now.header.raft_term; }
   bool no_space() const override { return false; }
-  const Findings& findings() const override { return nothing; }
-  Findings nothing;
+  const model::Conditions& findings() const override { return nothing; }
+  model::Conditions nothing;
 
   void event(dcs::KeyValue kv, int64_t revision) {
     dcs::WatchBatch batch;

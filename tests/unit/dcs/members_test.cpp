@@ -104,10 +104,10 @@ TEST_F(MembersTest, a_full_etcd_is_told_from_a_dead_one) {
     EXPECT_TRUE(removed && removed->succeeded);
     EXPECT_TRUE(dcs->no_space()) << "a deletion says nothing about room";
     auto later = store(cluster.urls());
-    for (const BootTime limit = loop.after(10s); later->findings().problems.empty() && loop.now() < limit;)
+    for (const BootTime limit = loop.after(10s); !model::has(later->findings(), "etcd_full") && loop.now() < limit;)
       co_await loop.sleep_for(20ms);
-    EXPECT_EQ(later->findings().problems.size(), 1u);
-    std::string told = later->findings().problems.empty() ? "" : later->findings().problems[0];
+    EXPECT_TRUE(model::has(later->findings(), "etcd_full"));
+    std::string told = later->findings().empty() ? "" : later->findings()[0].text;
     EXPECT_NE(told.find("etcdctl alarm disarm"), std::string::npos) << told;
   };
   run(body());
@@ -169,24 +169,25 @@ TEST(EtcdHealth, names_what_an_operator_should_know) {
 
   MemberReport one{"etcd1", "http://10.0.0.1:2379", "3.5.16", 900, 100, 1000, false};
   MemberReport two{"etcd2", "http://10.0.0.2:2379", "3.5.16", 901, 810, 1000, false};
-  EXPECT_EQ(judge({one}), Findings());
-  EXPECT_EQ(judge({}), Findings());
-  Findings nearly = judge({one, two});
-  ASSERT_EQ(nearly.notes.size(), 1u);
-  EXPECT_TRUE(nearly.notes[0].starts_with("etcd uses 81 % of its quota (etcd2)")) << nearly.notes[0];
-  EXPECT_TRUE(nearly.problems.empty());
+  EXPECT_EQ(judge({one}), model::Conditions());
+  EXPECT_EQ(judge({}), model::Conditions());
+  model::Conditions nearly = judge({one, two});
+  ASSERT_EQ(nearly.size(), 1u);
+  EXPECT_TRUE(nearly[0].text.starts_with("etcd uses 81 % of its quota (etcd2)")) << nearly[0].text;
+  EXPECT_FALSE(nearly[0].degrades());
   one.no_space = true;
   one.version = "3.5.9";
-  Findings full = judge({one, two});
-  ASSERT_EQ(full.problems.size(), 1u);
+  model::Conditions full = judge({one, two});
+  ASSERT_EQ(full.size(), 2u);
+  EXPECT_TRUE(full[0].degrades());
   EXPECT_NE(
-      full.problems[0].find(
+      full[0].text.find(
           "export ETCDCTL_ENDPOINTS=http://10.0.0.1:2379,http://10.0.0.2:2379; etcdctl compact 901; etcdctl defrag; "
           "etcdctl alarm disarm"),
       std::string::npos)
-      << full.problems[0];
-  ASSERT_EQ(full.notes.size(), 1u);
-  EXPECT_TRUE(full.notes[0].starts_with("etcd 3.5.9 (etcd1) can revoke renewed leases")) << full.notes[0];
+      << full[0].text;
+  EXPECT_FALSE(full[1].degrades());
+  EXPECT_TRUE(full[1].text.starts_with("etcd 3.5.9 (etcd1) can revoke renewed leases")) << full[1].text;
 }
 
 }  // namespace

@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <set>
 
-#include "doctor/disks.h"
 #include "doctor/tables.h"
 
 namespace pgdba::doctor {
@@ -67,7 +66,7 @@ const std::vector<Example> kExamples = {
      Urgency::now,
      {{"setting", "off"}},
      "default_transaction_read_only is on"},
-    {"replay", nullptr, {{"text", "WAL replay is paused"}}, Urgency::soon, {}, "pg_wal_replay_resume()"},
+    {"replay", nullptr, {{"code", "replay_paused"}}, Urgency::soon, {}, "pg_wal_replay_resume()"},
     {"commit override",
      nullptr,
      {{"setting", "OFF"}, {"scope", "role app"}, {"statement", "alter role app reset synchronous_commit"}},
@@ -96,7 +95,7 @@ const std::vector<Example> kExamples = {
      {{"members", "2"}},
      "pgdba_strict.default=true"},
     {"first backup", kBackups, {{"completed", "f"}}, Urgency::now, {{"completed", "t"}}, "none has completed"},
-    {"leader", kProblems, {{"text", "no leader"}}, Urgency::now, {}, "recover --dry-run --name x"},
+    {"leader", kProblems, {{"code", "no_leader"}}, Urgency::now, {}, "recover --dry-run --name x"},
     {"down",
      kProblems,
      {{"text", "b is stopped"}, {"part", "b"}, {"state", "stopped"}},
@@ -124,12 +123,22 @@ const std::vector<Example> kExamples = {
      "no synchronous standby"},
     {"sync",
      kFlow,
-     {{"kind", "sync"}, {"text", "no synchronous standby"}},
+     {{"code", "no_sync_standby"}, {"text", "no synchronous standby"}},
      Urgency::now,
-     {{"kind", "stalled"}},
+     {{"code", "replica_stalled"}},
      "logs"},
-    {"stalled", kFlow, {{"kind", "stalled"}, {"text", "b is stalled"}}, Urgency::now, {{"kind", "sync"}}, "logs b"},
-    {"commits", kFlow, {{"kind", "commits"}, {"text", "commits wait"}}, Urgency::now, {{"kind", "sync"}}, "logs b"},
+    {"stalled",
+     kFlow,
+     {{"code", "replica_stalled"}, {"text", "b is stalled"}},
+     Urgency::now,
+     {{"code", "no_sync_standby"}},
+     "logs b"},
+    {"commits",
+     kFlow,
+     {{"code", "commits_waiting"}, {"text", "commits wait"}},
+     Urgency::now,
+     {{"code", "no_sync_standby"}},
+     "logs b"},
     {"lag",
      kMembers,
      {{"lag_bytes", "1073741824"}, {"lag_seconds", "600"}},
@@ -338,8 +347,13 @@ const std::vector<Example> kExamples = {
      Urgency::advice,
      {{"max_connections", "300"}, {"processors", "1"}},
      "4 processors"},
-    {"etcd", kEtcd, {{"text", "etcd is full (alarm NOSPACE)"}}, Urgency::now, {}, "full"},
-    {"etcd", kEtcd, {{"text", "etcd 3.4.23 (etcd1) can end leases"}}, Urgency::advice, {}, "docs/etcd.md"},
+    {"etcd", kEtcd, {{"code", "etcd_full"}, {"text", "etcd is full (alarm NOSPACE)"}}, Urgency::now, {}, "full"},
+    {"etcd",
+     kEtcd,
+     {{"code", "etcd_outdated"}, {"text", "etcd 3.4.23 (etcd1) can end leases"}},
+     Urgency::advice,
+     {},
+     "docs/etcd.md"},
     {"etcd", kEtcdAccess, {{"text", "etcd is open"}, {"remedy", "pgdba up"}}, Urgency::advice, {}, "pgdba up"},
     {"version", kCluster, {{"programs", "a 1.0, b 1.1"}}, Urgency::advice, {{"programs", ""}}, "b 1.1"},
     {"version", kCluster, {{"servers", "a 15.1, b 15.9"}}, Urgency::advice, {{"servers", ""}}, "b 15.9"},
@@ -407,7 +421,7 @@ TEST(Judge, TellsTheMostUrgentFirstAndNothingTwice) {
   Facts facts;
   facts[kCluster] = {
       fact_of({{"members", "3"}, {"in_sync", "2"}, {"mode", "on"}, {"paused", "t"}, {"programs", "a 1, b 2"}})};
-  facts[kWarnings] = {fact_of({{"text", "replication slot old is inactive and retains 2.0 GB"}}),
+  facts[kWarnings] = {fact_of({{"subject", "old"}, {"text", "replication slot old is inactive and retains 2.0 GB"}}),
                       fact_of({{"text", "another thing"}})};
   facts[kDisks] = {fact_of({{"place", "/d"}, {"free", "1"}, {"total", "100000000000"}})};
   for (const Check& check : all_checks()) {
@@ -425,38 +439,21 @@ TEST(Judge, TellsTheMostUrgentFirstAndNothingTwice) {
   EXPECT_TRUE(judge({}).empty());
 }
 
-std::vector<std::string> checks_of(const std::vector<Finding>& findings) {
-  std::vector<std::string> names;
-  names.reserve(findings.size());
-  for (const Finding& finding : findings) names.push_back(finding.check);
-  return names;
-}
-
 TEST(Status, ShowsTheFindingsThatItDoesNotContainAlready) {
   Facts facts;
   facts[kCluster] = {
       fact_of({{"members", "3"}, {"in_sync", "0"}, {"mode", "on"}, {"paused", "t"}, {"programs", "a 1, b 2"}})};
   facts[kProblems] = {fact_of({{"text", "b is stopped"}, {"state", "stopped"}})};
-  facts[kFlow] = {fact_of({{"text", "b is stalled"}, {"kind", "stalled"}})};
+  facts[kFlow] = {fact_of({{"text", "b is stalled"}, {"code", "replica_stalled"}})};
   facts[kWarnings] = {fact_of({{"text", "something"}})};
   facts[kMembers] = {fact_of({{"waits_for", "port"}})};
   facts[kBackups] = {fact_of({{"completed", "f"}, {"drilled", "f"}})};
   facts[kDisks] = {fact_of({{"place", "/d"}, {"free", "3000000000"}, {"total", "50000000000"}})};
   facts[kFarDisks] = {fact_of({{"place", "data"}, {"free", "0"}, {"total", "50000000000"}})};
-  const StatusFindings found = judge_for_status(facts);
-  EXPECT_EQ(checks_of(found.problems), (std::vector<std::string>{"sync", "disk"}));
-  EXPECT_EQ(checks_of(found.warnings), (std::vector<std::string>{"disk", "first backup"}));
-}
-
-TEST(Disks, AreThoseOfWhichBothNumbersAreTold) {
-  const auto disks = disks_in(R"(# HELP pgdba_disk_free_bytes Free space
-pgdba_disk_free_bytes{scope="x y",name="b",place="data"} 5
-pgdba_disk_free_bytes{scope="x y",name="b",place="wal"} 7
-pgdba_disk_size_bytes{scope="x y",name="b",place="data"} 10
-pgdba_disk_size_bytes{place=")",
-                              Fact("b"));
-  ASSERT_EQ(disks.size(), 1u);
-  EXPECT_EQ(fill("{member} {place} {free} {total}", disks[0]), "b data 5 10");
+  std::vector<std::string> codes;
+  for (const model::Condition& found : conditions_from(facts)) codes.push_back(found.code);
+  EXPECT_EQ(codes, (std::vector<std::string>{"no_sync_standby_listed", "disk_low", "disk_almost_full",
+                                             "first_backup_missing"}));
 }
 
 TEST(Judge, LetsNoNameSteerATerminal) {

@@ -319,7 +319,7 @@ void Rig::step() {
   if (decision.wake_at <= view.now + 5ms) ++at_once;
   view.completed.clear();
   state = decision.state;
-  warnings = decision.warnings;
+  warnings = model::texts_of(decision.conditions, model::Severity::warning, model::Severity::warning);
   for (const Action& action : decision.actions) {
     ++given[name_of(action.body)];
     note(action);

@@ -206,8 +206,8 @@ TEST(Slots, of_others_are_left_alone) {
   EXPECT_TRUE(Slots::warnings(a.in()).empty());
   a.pg.replay_lsn = Lsn{2000 * kMb};
   ASSERT_EQ(Slots::warnings(a.in()).size(), 2u);
-  EXPECT_NE(Slots::warnings(a.in())[0].find("slot barman is inactive and retains 1.5 GB"), std::string::npos)
-      << Slots::warnings(a.in())[0];
+  EXPECT_NE(Slots::warnings(a.in())[0].text.find("slot barman is inactive and retains 1.5 GB"), std::string::npos)
+      << Slots::warnings(a.in())[0].text;
 }
 
 // After a bulk load, `status` advised dropping the member slots on the replicas.
@@ -219,7 +219,7 @@ TEST(Slots, that_pgdba_manages_are_never_recommended_for_dropping) {
   a.cluster.members["c"].value.replication_state = "streaming";
   a.pg.flush_lsn = a.pg.replay_lsn = Lsn{3060 * kMb};
   const std::string retains = " is inactive and retains 2.5 GB of WAL; ";
-  EXPECT_EQ(Slots::warnings(a.in()),
+  EXPECT_EQ(model::texts_of(Slots::warnings(a.in()), model::Severity::warning, model::Severity::warning),
             (std::vector<std::string>{"replication slot b" + retains + "member b needs that WAL and is not streaming",
                                       "replication slot backup" + retains +
                                           "if it is no longer needed, run: pgdba cluster config set slots.backup=null",
@@ -227,7 +227,7 @@ TEST(Slots, that_pgdba_manages_are_never_recommended_for_dropping) {
                                           "it belongs to an absent member, and is dropped after member_slots_ttl"}));
   a.standby();
   a.slot("synced").synced = true;
-  EXPECT_EQ(Slots::warnings(a.in()), std::vector<std::string>{});
+  EXPECT_EQ(Slots::warnings(a.in()), model::Conditions{});
 }
 
 TEST(Slots, that_are_declared_are_made_kept_and_dropped_with_their_declaration) {

@@ -48,7 +48,7 @@ struct FlowProblems : ::testing::Test {
   }
   std::string problems() {
     std::string out;
-    for (const std::string& problem : status().problems) out += problem.substr(0, problem.find(';')) + "\n";
+    for (const std::string& problem : status().problems()) out += problem.substr(0, problem.find(';')) + "\n";
     return out;
   }
 };
@@ -109,7 +109,7 @@ TEST_F(FlowProblems, a_removed_server_is_not_a_member) {
   EXPECT_NE(status().find("c"), nullptr) << "an operator can set these tags";
   tags.other[kRemovedTag] = "true";
   EXPECT_EQ(status().names(), (std::vector<std::string>{"a", "b"}));
-  EXPECT_EQ(status().warnings.size(), 1U);
+  EXPECT_EQ(status().warnings().size(), 1U);
   report.members.back().role = "quorum_standby";
   EXPECT_EQ(problems(), "c was removed from the cluster but is running again\n");
 }

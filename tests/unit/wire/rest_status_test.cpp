@@ -71,14 +71,14 @@ TEST(RestStatus, round_trip_with_everything_of_ours) {
   s.timeline.reset();
   s.replica->replayed_timestamp = parse_utc("2026-11-23T13:00:26.5Z");
   s.replication.push_back({"u", "ü\n", "", "streaming", "async", 0});
-  s.pgdba = PgdbaStatus{"0.1.0", 7, -5, model::Position{6, 3, Lsn{0x1600000028}}, true, false, true, 42, {"a disk fills"}};
+  s.pgdba = PgdbaStatus{"0.1.0", 7, -5, model::Position{6, 3, Lsn{0x1600000028}}, true, false, true, 42, {model::condition("commits_delayed", "a disk fills")}};
   std::string text = format_status_answer(s);
   EXPECT_EQ(parsed(text), s);
   EXPECT_EQ(parsed(text).pgdba->position->timeline, 3u);
   EXPECT_NE(text.find(R"("client_addr": null)"), std::string::npos);
   EXPECT_NE(text.find(R"("timeline": null)"), std::string::npos);
   EXPECT_TRUE(text.ends_with(
-      R"("pgdba": {"version": "0.1.0", "term": 7, "lock_ms": -5, "position": {"term": 6, "tli": 3, "lsn": "16/28"}, "frozen": true, "gate_open": false, "no_data": true, "config_revision": 42, "warnings": ["a disk fills"]}})"));
+      R"("pgdba": {"version": "0.1.0", "term": 7, "lock_ms": -5, "position": {"term": 6, "tli": 3, "lsn": "16/28"}, "frozen": true, "gate_open": false, "no_data": true, "config_revision": 42, "conditions": [{"code": "commits_delayed", "severity": "warning", "member": null, "text": "a disk fills", "fields": {"reason": "a disk fills"}}], "warnings": ["a disk fills"]}})"));
 }
 
 TEST(RestStatus, other_versions_and_other_things) {

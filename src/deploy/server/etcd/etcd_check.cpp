@@ -12,6 +12,7 @@
 #include "deploy/server/node_common.h"
 #include "deploy/wait.h"
 #include "os/files.h"
+#include "wire/health.h"
 
 namespace pgdba::deploy {
 
@@ -53,6 +54,18 @@ const char* etcd_member_state(const EtcdMember& member, const EtcdProbe& probe, 
   return probe.has_leader ? "ok" : "without a leader";
 }
 
+std::string etcd_remedy(const model::Condition& problem, const std::string& cluster) {
+  if (problem.is("etcd_member_down")) {
+    return fmt::format(
+        "sudo pgdba logs --name {0} etcd   (on {1}; if it is stopped: sudo pgdba node start --cluster {0})", cluster,
+        problem.member);
+  }
+  return fmt::format(
+      "sudo pgdba node start --cluster {0}   (on each server that is down; if most servers have lost "
+      "their etcd data: sudo pgdba node rebuild-etcd --cluster {0})",
+      cluster);
+}
+
 EtcdQuorum query_etcd_members(net::Loop& loop, const NodeFile& node, Duration timeout) {
   EtcdMembers etcd(loop, node);
   EtcdProbes probes;
@@ -66,9 +79,11 @@ EtcdQuorum query_etcd_members(net::Loop& loop, const NodeFile& node, Duration ti
   add_etcd_probes(loop, etcd, urls, timeout, probes);
 
   EtcdQuorum out;
+  std::vector<wire::EtcdMemberState> states;
   int voters = 0;
   int healthy_voters = 0;
-  if (const auto good = check_own_address(node); !good) out.problems.push_back({good.error().text, good.error().next});
+  if (const auto good = check_own_address(node); !good)
+    out.problems.push_back(model::condition("address_changed", good.error().text).with("remedy", good.error().next));
   for (const EtcdMember& member : members) {
     const std::string& url = member.peer_urls.front();
     const auto server = std::ranges::find(node.servers, url, etcd_peer_url);
@@ -79,27 +94,16 @@ EtcdQuorum query_etcd_members(net::Loop& loop, const NodeFile& node, Duration ti
     if (seen.voter) ++voters;
     if (seen.voter && seen.healthy()) ++healthy_voters;
     const bool joining = member.learner && member.name.empty();  // a member has no name before its first start
-    if (seen.healthy() || joining) continue;
-    out.problems.push_back(
-        {fmt::format("etcd on {} is {}", seen.name, seen.state),
-         fmt::format(
-             "sudo pgdba logs --name {0} etcd   (on {1}; if it is stopped: sudo pgdba node start --cluster {0})",
-             node.cluster, seen.name)});
+    if (!joining) states.push_back({seen.name, seen.healthy() ? "" : seen.state, seen.voter});
   }
-  if (const int spare = healthy_voters - (voters / 2 + 1); spare >= 0) {
-    out.failures_tolerated = spare;
-  } else {
-    out.problems.push_back(
-        {"etcd has no quorum, or this server cannot reach it",
-         fmt::format("sudo pgdba node start --cluster {0}   (on each server that is down; if most servers have lost "
-                     "their etcd data: sudo pgdba node rebuild-etcd --cluster {0})",
-                     node.cluster)});
-  }
+  if (const int spare = healthy_voters - (voters / 2 + 1); spare >= 0) out.failures_tolerated = spare;
+  for (const model::Condition& problem : wire::etcd_conditions(states, ", or this server cannot reach it"))
+    out.problems.push_back(problem.with("remedy", etcd_remedy(problem, node.cluster)));
   return out;
 }
 
 // With an even number of servers, one is a learner by design.
-std::optional<EtcdQuorum::Problem> missing_etcd_voters(const NodeFile& node, const EtcdQuorum& quorum) {
+std::optional<model::Condition> missing_etcd_voters(const NodeFile& node, const EtcdQuorum& quorum) {
   const auto servers = std::ranges::count_if(node.servers, &Server::etcd);
   const auto expected = servers % 2 == 0 ? servers - 1 : servers;
   const auto voters = std::ranges::count_if(quorum.members, &EtcdQuorum::Member::voter);
@@ -109,10 +113,10 @@ std::optional<EtcdQuorum::Problem> missing_etcd_voters(const NodeFile& node, con
     const auto member = std::ranges::find(quorum.members, server.name, &EtcdQuorum::Member::name);
     if (server.etcd && (member == quorum.members.end() || !member->voter)) names.push_back(server.name);
   }
-  return EtcdQuorum::Problem{
-      fmt::format("etcd has only {} of {} voting members (not voting: {})", voters, expected, join(names, ", ")),
-      fmt::format("sudo pgdba node start --cluster {}   (on each of these servers, or rerun an unfinished join)",
-                  node.cluster)};
+  return model::condition("etcd_voters_missing", std::to_string(voters), std::to_string(expected), join(names, ", "))
+      .with("remedy",
+            fmt::format("sudo pgdba node start --cluster {}   (on each of these servers, or rerun an unfinished join)",
+                        node.cluster));
 }
 
 }  // namespace
@@ -125,7 +129,9 @@ EtcdQuorum check_etcd_quorum(Context& context, NodeFile node, Duration timeout) 
   }
   if (const auto key = os::read_file(node.key()); !key) {
     out.unchecked = "etcd was not checked: " + (::getuid() == 0 ? key.error().text : "run the same command with sudo");
-    if (::getuid() == 0) out.problems.push_back({out.unchecked, "sudo ls -l " + node.directory()});
+    if (::getuid() == 0)
+      out.problems.push_back(
+          model::condition("etcd_not_checked", key.error().text).with("remedy", "sudo ls -l " + node.directory()));
     return out;
   }
   const Wait wait(context.loop.after(timeout), 250ms);
