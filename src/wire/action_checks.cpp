@@ -22,7 +22,7 @@ using Refusal = std::optional<Condition>;
 constexpr uint64_t kFarBehind = 1048576;
 
 // Why this member should not lead now; empty: it can.
-std::string objection(const Sight& sight, const MemberSight& candidate) {
+std::string objection(const Sight& status, const MemberSight& candidate) {
   if (!candidate.status && candidate.state == "streaming")
     return fmt::format("the agent of {} was not reached", candidate.name);
   if (!candidate.status) return fmt::format("{} is {}", candidate.name, candidate.state);
@@ -31,7 +31,7 @@ std::string objection(const Sight& sight, const MemberSight& candidate) {
   if (!candidate.status->replica) return fmt::format("PostgreSQL on {} is {}", candidate.name, candidate.state);
   // Who streams comes to the leader's timeline, and gets the rest when writes stop; the leader judges whether it would
   // in time.
-  const MemberSight* leader = sight.leader_sight();
+  const MemberSight* leader = status.leader_sight();
   if (leader == nullptr || candidate.state == "streaming") return {};
   if (leader->timeline && candidate.timeline && *candidate.timeline < *leader->timeline) {
     return fmt::format("{} is on timeline {}, the leader on {}", candidate.name, *candidate.timeline,
@@ -45,9 +45,9 @@ std::string objection(const Sight& sight, const MemberSight& candidate) {
 }
 
 // What a forced leader would lack, in words.
-std::string possible_loss(const Sight& sight, const MemberSight& candidate) {
+std::string possible_loss(const Sight& status, const MemberSight& candidate) {
   if (!candidate.received) return fmt::format("{} has not reported a WAL position", candidate.name);
-  for (const MemberSight& other : sight.members) {
+  for (const MemberSight& other : status.members) {
     const std::optional<Lsn> theirs =
         other.status && other.status->primary ? std::optional(other.status->primary->location) : other.received;
     if (other.name != candidate.name && theirs && *theirs > *candidate.received) {
