@@ -185,8 +185,9 @@ Task<Result<wire::JsonValue>> SettingsCheck::compare(std::optional<model::Dynami
     (existed || was_hidden ? warnings : errors).add(after->fault->text);
   }
   if (!proposed) co_return wire::JsonValue().set("errors", errors).set("warnings", warnings);
-  for (const std::string& message : after->rejected) {
-    if (std::ranges::find(before->rejected, message) != before->rejected.end()) continue;
+  for (const model::Condition& rejected : after->rejected) {
+    if (std::ranges::contains(before->rejected, rejected)) continue;
+    const std::string& message = rejected.text;
     // Another version of PostgreSQL may have a parameter that this one does not know.
     const bool unknown = message.find("unrecognized configuration parameter") != std::string::npos;
     (unknown ? warnings : errors).add(message.substr(message.find(": ") + 2));

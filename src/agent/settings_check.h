@@ -21,7 +21,7 @@ namespace pgdba::agent {
 class SettingsCheck {
  public:
   struct Verdict {
-    std::vector<std::string> rejected;  // a message for each parameter that would be left out
+    model::Conditions rejected;  // one for each parameter that would be left out
     std::optional<pg::SettingFault> fault;
     std::map<std::string, std::string> altered;  // by ALTER SYSTEM
   };

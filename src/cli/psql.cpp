@@ -51,7 +51,7 @@ bool select_hosts(CommandContext& context, const Deployment& deployment, bool re
     if (status.leader == member.name) {
       std::ranges::stable_partition(hosts, [&](const net::PgTarget& host) { return is_member(host) != replica; });
     } else if (status.pause) {
-      const bool is_primary = ops::is_unlocked_primary(status, member);
+      const bool is_primary = wire::is_unlocked_primary(status, member);
       if (is_primary)
         context.terminal.warn(fmt::format("{} runs as a primary without the leader lock: writes to it may be lost", member.name));
       if (status.leader && !replica && hosts.size() > 1 && (is_primary || !member.status)) std::erase_if(hosts, is_member);

@@ -5,7 +5,6 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "doctor/disks.h"
 #include "ops/diagnosis/ask_postgres.h"
 
 namespace pgdba::ops {
@@ -39,12 +38,11 @@ std::string system_files_query(const std::string& cgroups) {
 }
 
 // An agent reports the WAL disk only if it differs from the data disk. Patroni reports neither.
-int64_t wal_disk_size(Rest& rest, const MemberSight& member) {
-  if (!member.status) return 0;
-  const auto metrics = rest.call({.url = member.endpoint + "/metrics"}, kSurveyTimeout);
-  double size = 0;
-  for (const doctor::Fact& disk : doctor::disks_in(metrics ? metrics->body : "", {})) {
-    if (disk.is("place", "wal") || (disk.is("place", "data") && size == 0)) size = disk.number("total").value_or(0);
+int64_t wal_disk_size(const MemberSight& member) {
+  if (!member.status || !member.status->pgdba) return 0;
+  uint64_t size = 0;
+  for (const wire::Disk& disk : member.status->pgdba->disks) {
+    if (disk.place == "wal" || (disk.place == "data" && size == 0)) size = disk.size;
   }
   return static_cast<int64_t>(size);
 }
@@ -61,7 +59,7 @@ Result<deploy::Resources> measure_member(ClusterAction& action, const std::vecto
   deploy::Resources machine = deploy::machine_resources(files);
   if (machine.memory == 0) return fail(Errc::not_found, "could not read /proc/meminfo");
   const MemberSight& member = action.before.members[index];
-  machine.disk = wal_disk_size(action.rest, member);
+  machine.disk = wal_disk_size(member);
   const auto address = [](const deploy::ConnectionInfo& connection) { return connection.target.host; };
   deploy::Resources share = machine.shared_by(std::ranges::count(connections, address(connections[index]), address));
   share.limit_to(deploy::process_limits(files).shared_by(
