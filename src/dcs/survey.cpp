@@ -227,7 +227,14 @@ Task<MemberHealth> look_at(Self calls, Member member) {
   out.name = member.name;
   out.voter = !member.learner;
   for (size_t i = 0; i < calls->endpoints.size(); ++i) {
-    if (calls->endpoints.at(i).member != member.id || calls->endpoints.at(i).left_out) continue;
+    // A member that has been down since this process started is known only by the address that it advertises.
+    const auto is_endpoint = [&](const std::string& text) {
+      const auto url = net::parse_url(text);
+      return url && calls->endpoints.find(*url) == i;
+    };
+    const Endpoint& endpoint = calls->endpoints.at(i);
+    const bool advertised = endpoint.member == 0 && std::ranges::any_of(member.client_urls, is_endpoint);
+    if ((endpoint.member != member.id && !advertised) || endpoint.left_out) continue;
     auto body = co_await fetch_status(calls, calls->endpoints.at(i).url, member.id);
     auto status = body ? etcd::parse_status(*body) : Result<etcd::Status>(std::unexpected(body.error()));
     out.answers = status && status->leader != 0;

@@ -24,7 +24,7 @@ def check(node, action, member=None):
 
 
 def refusal(cluster, *words):
-    return manage(cluster, *words, "--json", code=3).json()
+    return manage(cluster, *words, "-o", "json", code=3).json()
 
 
 def test_the_dry_run_has_the_warnings_and_refusals_of_the_command_line(cluster):
@@ -39,7 +39,7 @@ def test_the_dry_run_has_the_warnings_and_refusals_of_the_command_line(cluster):
         planned = manage(cluster, "switchover", "--candidate", replica.name, "--dry-run").err
         for node in leader, replica:
             warning = check(node, "switchover", replica.name)["warnings"]["unlogged_tables"]
-            assert warning.endswith('postgres."cache {member}"') and warning in planned
+            assert warning.endswith('postgres.public."cache {member}"') and warning in planned
     finally:
         leader.sql('drop table "cache {member}"')
     refused = refusal(cluster, "reinit", leader.name)
@@ -55,9 +55,9 @@ def test_killed_services_degrade_the_page_and_the_metric(fresh):
     status = await_agreement(origin(leader), fresh.status)
     assert (status["health"], problem_codes(status)) == ("degraded", expected)
     # An agent that has never seen them knows that they are missing, too.
-    agent = replica.agent()
+    agent = replica.agent().pid
     os.kill(agent, signal.SIGKILL)
-    wait_until("a new agent", 60, lambda: replica.agent() != agent and page_data(origin(replica)))
+    wait_until("a new agent", 60, lambda: replica.agent().pid != agent and page_data(origin(replica)))
     wait_until("its metric", 60, lambda: metric_codes(origin(replica)) == expected)
     fresh.run("start", "pooler", "etcd3", other.name, "--name", fresh.name)
     fresh.wait_healthy()
@@ -70,8 +70,8 @@ def test_what_cannot_proceed_in_a_pause_is_refused_at_once(fresh):
     manage(fresh, "pause")
     assert await_agreement(origin(replica), fresh.status)["health"] == "paused"
     assert "paused" in metric_codes(origin(replica), "note")
-    postmaster = replica.postmaster()
-    os.kill(leader.postmaster(), signal.SIGINT)
+    postmaster = replica.postmaster().pid
+    os.kill(leader.postmaster().pid, signal.SIGINT)
     wait_until("the primary has stopped", 60, lambda: '"stopped"' in replica.rest("/cluster")[1])
     refused = refusal(fresh, "failover", "--candidate", replica.name)
     assert refused["code"] == "paused_without_primary" and "cluster resume" in refused["next"]
@@ -82,7 +82,7 @@ def test_what_cannot_proceed_in_a_pause_is_refused_at_once(fresh):
     assert await_agreement(origin(replica), lambda: fresh.status(code=None))["health"] == "critical"
     manage(fresh, "resume")
     fresh.wait_healthy()
-    stays("the refused reinitialization does not start later", 5, lambda: replica.postmaster() == postmaster)
+    stays("the refused reinitialization does not start later", 5, lambda: replica.postmaster().pid == postmaster)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to act as the user of the cluster")
