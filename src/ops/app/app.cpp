@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/postgres_versions.h"
+#include "base/text.h"
 #include "net/libpq_version.h"
 #include "net/password.h"
 #include "ops/action.h"
@@ -32,10 +33,13 @@ class AppCommand {
   Outcome<void> connect();
   Outcome<void> load(bool lock);
   [[nodiscard]] Outcome<void> check_conflicts() const;
+  [[nodiscard]] Outcome<void> check_not_locked() const;
   [[nodiscard]] AppRoleState state_of(bool read_only) const { return read_only ? app_.reader : app_.owner; }
   [[nodiscard]] AppLogin login_of(bool read_only) const;
   [[nodiscard]] std::string command(const char* verb, bool read_only) const;
   Result<void> create_objects(const AppLogin& login);
+  Result<std::vector<std::string>> grant_missing(const AppLogin& login);
+  Result<std::string> repair(const AppLogin& login);
   Result<void> set_password(AppLogin& login);
   void verify(AppAccess& access);
 
@@ -116,6 +120,23 @@ Outcome<void> AppCommand::check_conflicts() const {
                    fmt::format("database {} was dropped or renamed, but role {} still exists", app_.name, role),
                    fmt::format("pgdba psql -- -c 'DROP ROLE {}'", net::quote_identifier(role)));
   }
+  return check_not_locked();
+}
+
+// Locking an application out is the operator's decision, which a repeated `create` must not reverse.
+Outcome<void> AppCommand::check_not_locked() const {
+  const auto locked = [](const std::string& text, const std::string& statement) {
+    return give_up(Exit::refused, text, fmt::format("pgdba psql -- -c '{}'", statement));
+  };
+  for (const bool read_only : {false, true}) {
+    if (state_of(read_only) != AppRoleState::complete || !(read_only ? app_.reader_is_locked : app_.owner_is_locked))
+      continue;
+    const std::string role = login_of(read_only).role;
+    return locked(fmt::format("role {} is not permitted to log in", role),
+                  fmt::format("ALTER ROLE {} LOGIN", net::quote_identifier(role)));
+  }
+  if (app_.owner == AppRoleState::complete && app_.database_is_locked)
+    return locked(fmt::format("database {} has a connection limit of 0", app_.name), open_app_database_sql(app_));
   return {};
 }
 
@@ -143,10 +164,38 @@ Result<void> AppCommand::create_objects(const AppLogin& login) {
     if (auto done = session_.execute(create_app_database_sql(app_)); !done) return done;
     context_.progress.phase("created database " + app_.name);
   }
+  if (auto granted = grant_missing(login); !granted) return std::unexpected(granted.error());
+  return login.read_only ? Result<void>() : session_.execute(open_app_database_sql(app_));
+}
+
+// Returns the statements, which a dry run does not execute.
+Result<std::vector<std::string>> AppCommand::grant_missing(const AppLogin& login) {
   net::PgTarget target = primary_;
   target.dbname = app_.name;
   deploy::AdminSession database(context_.loop, from_seconds(options_.timeout_s));
-  return database.connect(target).and_then([&] { return database.execute(app_privileges_sql(app_, login.read_only)); });
+  const auto find = [&] { return missing_app_privileges(database, app_, login.read_only); };
+  const auto execute = [&](const std::vector<std::string>& statements) {
+    return statements.empty() ? Result<void>() : database.execute(join(statements, ";"));
+  };
+  auto missing = database.connect(target).and_then(find);
+  if (!missing || missing->empty() || context_.progress.dry_run()) return missing;
+  // The second round covers the tables that were created before the default privileges were committed.
+  return execute(*missing).and_then(find).and_then(execute).transform([&] { return *missing; });
+}
+
+// Returns the plan of a dry run.
+Result<std::string> AppCommand::repair(const AppLogin& login) {
+  const auto statements = grant_missing(login);
+  if (!statements) return std::unexpected(statements.error());
+  std::string plan;
+  for (const std::string& statement : *statements) {
+    if (context_.progress.dry_run()) {
+      plan += fmt::format("would run {}\n", statement);
+    } else {
+      context_.progress.phase("ran " + statement);
+    }
+  }
+  return plan;
 }
 
 Result<void> AppCommand::set_password(AppLogin& login) {
@@ -197,6 +246,9 @@ Outcome<AppAccess> AppCommand::create() {
     if (state_of(login.read_only) == AppRoleState::complete) {
       context_.progress.say(fmt::format("role {} already exists; for a new password, run: {}", login.role,
                                         command("rotate", login.read_only)));
+      const auto repaired = repair(login);
+      if (!repaired) return failure(repaired.error());
+      plan += *repaired;
     } else if (context_.progress.dry_run()) {
       plan += fmt::format("would set up the {} role {} with a new password\n", login.read_only ? "read-only" : "owner",
                           login.role);

@@ -17,6 +17,41 @@ constexpr std::array<std::string_view, 13> kReservedAppNames = {
     "postgres", "replicator", "rewinder",    "pgbouncer", "template0", "template1", "public",
     "none",     "all",        "replication", "sameuser",  "samerole",  "samegroup"};
 
+// Before PostgreSQL 15, the superuser owns the schema public and every role can create objects in it.
+constexpr std::string_view kMissingForOwner = R"(
+SELECT statement FROM app LEFT JOIN pg_namespace ON nspname = 'public', LATERAL (VALUES
+  (1, format('REVOKE ALL ON DATABASE %I FROM PUBLIC', datname), 0 IN (SELECT grantee FROM aclexplode(acl))),
+  (2, format('GRANT ALL ON DATABASE %I TO %s', datname, owner),
+   (SELECT count(DISTINCT privilege_type) FROM aclexplode(acl) WHERE grantee = owner) < 3),
+  (3, 'CREATE SCHEMA public', nspowner IS NULL),
+  (4, format('ALTER SCHEMA public OWNER TO %s', owner), nspowner IS DISTINCT FROM owner),
+  (5, format('GRANT ALL ON SCHEMA public TO %s', owner), nspacl IS NOT NULL AND
+   (SELECT count(DISTINCT privilege_type) FROM aclexplode(nspacl) WHERE grantee = nspowner) < 2),
+  (6, 'REVOKE CREATE ON SCHEMA public FROM PUBLIC',
+   EXISTS (SELECT FROM aclexplode(nspacl) WHERE grantee = 0 AND privilege_type = 'CREATE'))
+) AS steps(step, statement, missing) WHERE missing ORDER BY step)";
+
+// GRANT ... ON ALL TABLES would include those of other owners.
+constexpr std::string_view kMissingForReader = R"(
+SELECT format('ALTER ROLE %s SET default_transaction_read_only = on', grantee) AS statement FROM app
+WHERE NOT EXISTS (SELECT FROM pg_db_role_setting WHERE setrole = grantee AND setdatabase = 0
+  AND 'default_transaction_read_only=on' = ANY(setconfig))
+UNION ALL
+SELECT format('%sGRANT %s ON %s TO %s', prefix, privilege, object, app.grantee) FROM app, LATERAL (
+  SELECT '', 'CONNECT', format('DATABASE %I', datname), acl
+  UNION ALL
+  SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %s ', owner), privilege, objects, (SELECT defaclacl FROM pg_default_acl
+    WHERE defaclrole = owner AND defaclnamespace = 0 AND defaclobjtype::text = kind)
+  FROM (VALUES ('n', 'USAGE', 'SCHEMAS'), ('r', 'SELECT', 'TABLES'), ('S', 'SELECT', 'SEQUENCES'))
+    AS kinds(kind, privilege, objects)
+  UNION ALL
+  SELECT '', 'USAGE', format('SCHEMA %I', nspname), nspacl FROM pg_namespace WHERE nspowner = owner
+  UNION ALL
+  SELECT '', 'SELECT', oid::regclass::text, relacl FROM pg_class
+  WHERE relowner = owner AND relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND relpersistence <> 't'
+) AS wanted(prefix, privilege, object, granted)
+WHERE NOT EXISTS (SELECT FROM aclexplode(granted) AS g WHERE g.grantee = app.grantee AND privilege_type = privilege))";
+
 std::string app_role_comment(bool read_only, bool complete) {
   return fmt::format("pgdba application {}{}", read_only ? "reader" : "owner", complete ? "" : " (incomplete)");
 }
@@ -30,11 +65,15 @@ AppRoleState app_role_state(std::optional<std::string_view> comment, bool read_o
 // `names` is a query, which can use `roles`.
 Result<std::vector<AppState>> query_apps(deploy::AdminSession& session, const std::string& names) {
   const auto rows = session.query(fmt::format(
-      R"(WITH roles AS (SELECT rolname, coalesce(shobj_description(oid, 'pg_authid'), '') AS comment FROM pg_roles)
+      R"(WITH roles AS (
+  SELECT rolname, rolcanlogin, coalesce(shobj_description(oid, 'pg_authid'), '') AS comment FROM pg_roles)
 SELECT app, (SELECT comment FROM roles WHERE rolname = app) AS owner,
        (SELECT comment FROM roles WHERE rolname = app || '_ro') AS reader,
        (SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = app) AS database_owner,
-       EXISTS (SELECT FROM pg_database WHERE datname = app || '_ro') AS alias_is_taken
+       EXISTS (SELECT FROM pg_database WHERE datname = app || '_ro') AS alias_is_taken,
+       (SELECT NOT rolcanlogin FROM roles WHERE rolname = app) AS owner_is_locked,
+       (SELECT NOT rolcanlogin FROM roles WHERE rolname = app || '_ro') AS reader_is_locked,
+       (SELECT datconnlimit = 0 FROM pg_database WHERE datname = app) AS database_is_locked
 FROM ({}) AS apps(app) ORDER BY app)",
       names));
   if (!rows) return std::unexpected(rows.error());
@@ -43,7 +82,8 @@ FROM ({}) AS apps(app) ORDER BY app)",
     out.push_back({std::string(rows->text(i, "app").value_or("")), app_role_state(rows->text(i, "owner"), false),
                    app_role_state(rows->text(i, "reader"), true),
                    std::string(rows->text(i, "database_owner").value_or("")),
-                   rows->boolean(i, "alias_is_taken") == true});
+                   rows->boolean(i, "alias_is_taken") == true, rows->boolean(i, "owner_is_locked") == true,
+                   rows->boolean(i, "reader_is_locked") == true, rows->boolean(i, "database_is_locked") == true});
   }
   return out;
 }
@@ -92,34 +132,22 @@ std::string create_app_database_sql(const AppState& app) {
   return fmt::format("CREATE DATABASE {0} OWNER {0} CONNECTION LIMIT 0", net::quote_identifier(app.name));
 }
 
-std::string app_privileges_sql(const AppState& app, bool read_only) {
-  const std::string owner = net::quote_identifier(app.name);
-  if (!read_only) {
-    // Before PostgreSQL 15, the superuser owns the schema and every role can create objects in it.
-    return fmt::format(R"(REVOKE ALL ON DATABASE {0} FROM PUBLIC;
-ALTER DATABASE {0} CONNECTION LIMIT -1;
-CREATE SCHEMA IF NOT EXISTS public;
-ALTER SCHEMA public OWNER TO {0};
-REVOKE CREATE ON SCHEMA public FROM PUBLIC;)",
-                       owner);
-  }
-  // GRANT ... ON ALL TABLES would include those of other owners.
-  return fmt::format(R"(GRANT CONNECT ON DATABASE {0} TO {1};
-ALTER ROLE {1} SET default_transaction_read_only = on;
-ALTER DEFAULT PRIVILEGES FOR ROLE {0} GRANT USAGE ON SCHEMAS TO {1};
-ALTER DEFAULT PRIVILEGES FOR ROLE {0} GRANT SELECT ON TABLES TO {1};
-ALTER DEFAULT PRIVILEGES FOR ROLE {0} GRANT SELECT ON SEQUENCES TO {1};
-DO $$DECLARE privilege text; BEGIN
-  FOR privilege IN
-    SELECT format('USAGE ON SCHEMA %I', nspname) FROM pg_namespace WHERE nspowner = '{0}'::regrole
-    UNION ALL
-    SELECT format('SELECT ON %s', oid::regclass) FROM pg_class
-    WHERE relowner = '{0}'::regrole AND relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND relpersistence <> 't'
-  LOOP
-    EXECUTE format('GRANT %s TO {1}', privilege);
-  END LOOP;
-END$$;)",
-                     owner, net::quote_identifier(app.reader_name()));
+std::string open_app_database_sql(const AppState& app) {
+  return fmt::format("ALTER DATABASE {} CONNECTION LIMIT -1", net::quote_identifier(app.name));
+}
+
+Result<std::vector<std::string>> missing_app_privileges(deploy::AdminSession& database, const AppState& app,
+                                                        bool read_only) {
+  const auto rows = database.query(fmt::format(
+      "WITH app AS (SELECT {}::regrole AS owner, {}::regrole AS grantee, coalesce(datacl, acldefault('d', datdba)) AS "
+      "acl, datname FROM pg_database WHERE datname = current_database()) {}",
+      net::quote_literal(net::quote_identifier(app.name)),
+      net::quote_literal(net::quote_identifier(read_only ? app.reader_name() : app.name)),
+      read_only ? kMissingForReader : kMissingForOwner));
+  if (!rows) return std::unexpected(rows.error());
+  std::vector<std::string> statements;
+  for (size_t i = 0; i < rows->size(); ++i) statements.emplace_back(rows->text(i, "statement").value_or(""));
+  return statements;
 }
 
 }  // namespace pgdba::ops

@@ -17,8 +17,10 @@ enum class AppRoleState { absent, unrelated, incomplete, complete };
 struct AppState {
   std::string name;  // of the database and its owner
   AppRoleState owner = AppRoleState::absent, reader = AppRoleState::absent;
-  std::string database_owner;   // empty: the database does not exist
-  bool alias_is_taken = false;  // a database is named NAME_ro
+  std::string database_owner;                              // empty: the database does not exist
+  bool alias_is_taken = false;                             // a database is named NAME_ro
+  bool owner_is_locked = false, reader_is_locked = false;  // NOLOGIN
+  bool database_is_locked = false;                         // CONNECTION LIMIT 0
 
   [[nodiscard]] std::string reader_name() const { return name + "_ro"; }
 };
@@ -30,6 +32,9 @@ Result<std::vector<AppState>> read_apps(deploy::AdminSession& session);
 std::string create_app_role_sql(const std::string& role, bool read_only);
 std::string complete_app_role_sql(const std::string& role, bool read_only);
 std::string create_app_database_sql(const AppState& app);
-std::string app_privileges_sql(const AppState& app, bool read_only);  // runs in the application's database
+std::string open_app_database_sql(const AppState& app);
+// The statements that give a role its documented privileges. `database` is connected to the application's database.
+Result<std::vector<std::string>> missing_app_privileges(deploy::AdminSession& database, const AppState& app,
+                                                        bool read_only);
 
 }  // namespace pgdba::ops

@@ -6,6 +6,7 @@ import pytest
 import yaml
 
 from harness.app_roles import app, connect, query
+from harness.doctor import run_remedy
 from harness.waiting import wait_until
 
 
@@ -39,6 +40,39 @@ def test_a_second_create_keeps_the_password_and_adds_the_reader(cluster):
     again, reader = app(cluster, "create", "later", "--read-only")["roles"]
     assert again["password"] is None
     assert query(owner, 'table "a b"."T%s"') == query(reader, 'table "a b"."T%s"') == (1,)
+
+
+def test_a_second_create_restores_the_privileges_in_a_recreated_database(cluster):
+    """It reported success, although the reader could not read and every role could connect."""
+    owner, reader = app(cluster, "create", "Again", "--read-only")["roles"]
+    (other,) = app(cluster, "create", "bystander")["roles"]
+    for sql in ('drop database "Again" with (force)', """create database "Again" owner "Again" template template0 locale 'C' connection limit 50""",
+                'alter role "Again_ro" reset all'):
+        cluster.primary().sql(sql, 60)
+    wait_until("the pooler connects again", 30, lambda: query(owner, "select 1"))
+    query(owner, "create schema s; create table s.t (id serial); insert into s.t default values")
+    before = catalog(cluster)
+    assert 'would run REVOKE ALL ON DATABASE "Again" FROM PUBLIC' in app(cluster, "create", "Again", "--dry-run")["plan"]
+    assert catalog(cluster) == before
+    assert [role["password"] for role in app(cluster, "create", "Again")["roles"]] == [None, None]
+    query(owner, "create schema later; create table later.t as select 2 as id; create table t as select 3 as id")
+    assert query(reader, "select (select last_value from s.t_id_seq), (table s.t), (table later.t), (table t)") == (1, 1, 2, 3)
+    assert query(owner, "select has_database_privilege(%r, 'Again', 'connect'), has_schema_privilege('Again_ro', 'public', 'create'), "
+                 "(select rolconfig from pg_roles where rolname = 'Again_ro'), (select datconnlimit from pg_database where datname = 'Again')"
+                 % other["name"]) == (False, False, ["default_transaction_read_only=on"], 50)
+    assert "would change nothing" in app(cluster, "create", "Again", "--dry-run")["plan"]
+    query(owner, 'drop schema public cascade; revoke all on database "Again" from "Again_ro"; revoke create on database "Again" from "Again"')
+    app(cluster, "create", "Again")
+    query(owner, "create table t as select 4; create schema last")
+    assert query(reader, "select *, has_database_privilege('Again', 'connect') from t") == (4, True)
+
+
+@pytest.mark.parametrize("lock", ["role locked nologin", "role locked_ro nologin", "database locked connection limit 0"])
+def test_a_second_create_does_not_unlock_an_application(cluster, lock):
+    app(cluster, "create", "locked", "--read-only")
+    cluster.primary().sql("alter " + lock)
+    run_remedy(cluster, {"command": app(cluster, "create", "locked", code=3)["next"]})
+    app(cluster, "create", "locked")
 
 
 @pytest.mark.parametrize("name", ["My-App", "user", "1st", "list", "status", "app", "x" * 60])
