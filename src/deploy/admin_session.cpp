@@ -17,6 +17,7 @@ net::PgTarget with_admin_settings(net::PgTarget target) {
                                                  {"log_transaction_sample_rate", "0"},
                                                  {"log_min_error_statement", "panic"},
                                                  {"pgaudit.log", "none"},
+                                                 {"pg_stat_statements.track", "none"},
                                                  {"pg_stat_statements.track_utility", "off"}});
   return target;
 }

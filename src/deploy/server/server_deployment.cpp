@@ -110,13 +110,15 @@ Outcome<PsqlLaunch> ServerDeployment::psql(Context& context) const {
 
 ConnectionInfo ServerDeployment::member_connection(const Sight& status, size_t index) const {
   const MemberSight& member = status.members[index];
-  ConnectionInfo out{member.name, superuser_at(node_, member.host, member.port.value_or(kPostgresPort)), {}, {}};
-  out.psql =
-      fmt::format("sudo -u postgres PGPASSFILE={} psql -h {} -p {}", node_.passfile(), member.host, out.target.port);
+  // The member's key, which has its address, expires while etcd is slow.
+  const auto server = std::ranges::find(node_.servers, member.name, &Server::name);
+  const std::string& host = member.host.empty() && server != node_.servers.end() ? server->address : member.host;
+  ConnectionInfo out{member.name, superuser_at(node_, host, member.port.value_or(kPostgresPort)), {}, {}};
+  out.psql = fmt::format("sudo -u postgres PGPASSFILE={} psql -h {} -p {}", node_.passfile(), host, out.target.port);
   if (::access(node_.passfile().c_str(), R_OK) != 0) out.closed = "only root can query PostgreSQL: sudo pgdba doctor";
   if (!node_.self.has_data())
     out.closed = "this host does not have the superuser's password: run doctor on a data server";
-  if (member.host.empty()) out.closed = "its address is not known";
+  if (host.empty()) out.closed = "its address is not known";
   return out;
 }
 

@@ -48,12 +48,14 @@ class ActivitySampler {
 
  private:
   [[nodiscard]] std::vector<deploy::ConnectionInfo> member_connections(const Sight& status) const;
-  void add_tables(const std::vector<deploy::ConnectionInfo>& members, Activity& out);
+  void refresh_status();
+  void add_tables(const std::vector<deploy::ConnectionInfo>& members, const std::string& primary_name, Activity& out);
 
   std::unique_ptr<ClusterAction> action_;
   TopOptions options_;
   net::PgTarget login_;  // saved because the first connection removes PGPASSWORD from the environment
   std::vector<net::PgTarget> poolers_;
+  bool sampled_ = false;
   VacuumScan tables_;
   BootTime next_table_scan_{};
 };

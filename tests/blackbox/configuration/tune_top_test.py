@@ -5,6 +5,7 @@ import os
 import pathlib
 import pty
 import re
+import signal
 import socket
 import struct
 import subprocess
@@ -12,6 +13,8 @@ import termios
 
 import psycopg
 
+from harness import app_roles
+from harness.app_roles import app, query
 from harness.doctor import doctor, finds, run_remedy
 from harness.postgres import MAJOR
 from harness.waiting import wait_until
@@ -128,6 +131,49 @@ def test_live_view_of_an_external_cluster_fits_the_terminal(cluster):
     frame = output.split(b"\x1b[H\x1b[2J")[4].decode()
     assert clients["holder"] in frame and frame.count("\n") < 24
     assert all(len(line) <= 100 for line in frame.splitlines() if not line.startswith("not known"))
+
+
+def test_top_needs_neither_etcd_nor_the_agents(fresh):
+    """It failed if no agent responded, which Patroni's may not while etcd is slow."""
+    with contextlib.closing(psycopg.connect(fresh.endpoints.conninfo([fresh.replicas()[0].port], name="worker"))) as client:
+        client.execute("select 1")
+        agents = [node.agent() for node in fresh.nodes.values()]
+        for name in ("etcd1", "etcd2", "etcd3"):
+            fresh.act("freeze", name)
+        try:
+            for agent in agents:
+                agent.send(signal.SIGSTOP)
+            sample = top(fresh)
+        finally:
+            for agent in agents:
+                agent.send(signal.SIGCONT)
+        assert "worker" in [row["application"] for row in sample["sessions"]]
+        assert sample["leader"] is None and any("no agent responds" in text for text in sample["unknown"])
+
+
+def test_top_omits_the_queries_of_the_pooler(fresh):
+    """They run under the roles of its clients, and were listed as the application's."""
+    fresh.run("cluster", "config", "set", "--yes", "shared_preload_libraries=pg_stat_statements")
+    fresh.run("cluster", "restart", "--pending", "--yes", seconds=180)
+    fresh.wait_healthy().sql("create extension pg_stat_statements")
+    (owner,) = app(fresh, "create", "shop")["roles"]
+    query(owner, "create table app_t (id serial); create function app_f() returns text language plpgsql as "
+                 "$$begin insert into app_t default values; return set_config('app.x', '1', false); end$$")
+    fresh.primary().sql("select pg_stat_statements_reset()")
+    reads = ["set search_path = app, public", "select 1 as app", "reset work_mem", "select pg_catalog.count(*) as app from pg_catalog.pg_class"]
+    writes = ["insert into app_t default values", "select app_f()", "create temp table app_tmp ()", "drop table app_tmp", "listen app", "unlisten app",
+              "select pg_advisory_lock(1) as app", "select pg_advisory_unlock(1) as app", "prepare app as select 1 as app", "deallocate app",
+              "declare app cursor with hold for select 1 as app", "close app", "select nextval('app_t_id_seq') as app", "select lastval() as app"]
+    for url, statements in (("url", writes + reads), ("replica_url", reads), ("url", reads)):
+        clients = [app_roles.connect(owner, url, application_name=f"app{size}", options=f"-c work_mem={size}MB") for size in (5, 6, 7)]
+        for client in clients + clients:
+            for statement in statements:
+                client.execute(statement, prepare=statement.startswith("insert"))
+        for client in clients:
+            client.close()
+    listed = [row["query"] for row in fresh.run("top", "-o", "json", "--limit", 1000).json()["statements"] if row["user"] == "shop"]
+    assert "select app_f()" in listed and any("pg_catalog.count" in text for text in listed)
+    assert {text for text in listed if not re.search(r"\bapp(\b|_)|^(reset|set|deallocate) ", text)} <= {"BEGIN", "COMMIT", "DEALLOCATE ALL"}
 
 
 def test_apply_keeps_explicit_values_and_enables_statistics(fresh):
