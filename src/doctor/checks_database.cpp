@@ -1,4 +1,4 @@
-// Checks of resources inside the database whose exhaustion stops it.
+// Checks of resources inside the database whose exhaustion stops it, and of its collations.
 #include <array>
 
 #include "doctor/checks.h"
@@ -20,7 +20,7 @@ std::optional<Urgency> by_age(const Fact& fact) {
 
 constexpr std::string_view kIds =
     "SELECT datname, greatest(age(datfrozenxid), mxid_age(datminmxid)) AS ids FROM pg_database WHERE datallowconn "
-    "ORDER BY ids DESC LIMIT 3";
+    "AND datconnlimit <> -2 ORDER BY ids DESC LIMIT 3";
 
 constexpr std::array kDatabaseChecks = {
     Check{.name = "ids",
@@ -68,6 +68,18 @@ constexpr std::array kDatabaseChecks = {
           .says = "a prepared transaction of {owner} in {database} has been pending for {age:time}: it holds its "
                   "locks, even across a restart",
           .fix = "{psql} -d {database:shell} -c {statement:shell}"},
+    Check{.name = "collation",
+          .asks = kCollations,
+          .urgent = [](const Fact& fact) { return fact.find("remedy") ? std::optional(Urgency::now) : std::nullopt; },
+          .says = "{member} provides database {database} with {changes}: indexes on text can return wrong results "
+                  "until they are rebuilt, which blocks access to each table in turn",
+          .fix = "{remedy}"},
+    Check{.name = "collation",
+          .asks = kCollations,
+          .urgent = [](const Fact& fact) { return fact.find("remedy") ? std::nullopt : std::optional(Urgency::now); },
+          .says = "{member} provides database {database} with {changes}: its queries can return wrong results. Install "
+                  "the same libc and ICU as on the primary, restart it, then run doctor for the primary's cluster",
+          .fix = ""},
 };
 
 }  // namespace

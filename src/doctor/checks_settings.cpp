@@ -1,4 +1,4 @@
-// Settings that give up durability, prevent writes or have no effect.
+// Settings that give up durability, prevent logins or writes, or have no effect.
 #include <array>
 
 #include "base/text.h"
@@ -77,6 +77,18 @@ constexpr std::array kSettingsChecks = {
           .says = "{name} is on {origin}: a primary with this setting rejects writes by default",
           .fix = "{reset}",
           .subject = "name"},
+    Check{.name = "library",
+          .asks = kLibraries,
+          .urgent = [](const Fact& fact) { return fact.find("scope") ? std::optional(Urgency::now) : std::nullopt; },
+          .says = "logins on {place} fail because of {name} for {scope}; install the library or remove the setting: "
+                  "{error}",
+          .fix = "{remedy}"},
+    Check{.name = "library",
+          .asks = kLibraries,
+          .urgent = [](const Fact& fact) { return fact.find("scope") ? std::nullopt : std::optional(Urgency::now); },
+          .says = "logins on {place} fail because of {name}, which is set {origin}; install the library or remove the "
+                  "setting: {error}",
+          .fix = "{reset}"},
     Check{.name = "no effect",
           .asks = kIneffective,
           .urgent =

@@ -30,6 +30,10 @@ bool keeps_extra(const Fact& fact) {
   return fact.is("wal_status", "extended") || fact.is("wal_status", "unreserved");
 }
 
+std::optional<Urgency> lagging_consumer(const Fact& fact) {
+  return fact.is("active", "t") && fact.above("held", 10 * kGb) ? std::optional(Urgency::soon) : std::nullopt;
+}
+
 constexpr std::string_view kArchiver =
     "SELECT last_failed_wal, failed_count, (SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready') "
     "AS waiting "
@@ -38,8 +42,13 @@ constexpr std::string_view kArchiver =
     "AND NOT pg_is_in_recovery()";
 
 constexpr std::string_view kDamage =
-    "SELECT coalesce(datname, 'all') AS datname, checksum_failures, pg_is_in_recovery() AS replica FROM "
-    "pg_stat_database WHERE checksum_failures > 0";
+    "SELECT coalesce(datname, 'all') AS datname, checksum_failures, pg_is_in_recovery() AS replica, "
+    "(SELECT count(*) FROM pg_stat_replication) AS standbys FROM pg_stat_database WHERE checksum_failures > 0";
+
+std::optional<Urgency> damaged_primary(const Fact& fact, bool with_standby) {
+  return fact.is("replica", "f") && fact.is("standbys", "0") != with_standby ? std::optional(Urgency::now)
+                                                                             : std::nullopt;
+}
 
 constexpr std::array kStorageChecks = {
     Check{.name = "disk",
@@ -61,14 +70,20 @@ constexpr std::array kStorageChecks = {
         .says = "{checksum_failures} pages of {datname} were read with an invalid checksum on {member}: its disk or "
                 "memory is corrupting data",
         .fix = "pgdba cluster reinit {member}{flag}"},
-    Check{
-        .name = "damage",
-        .from = From::members,
-        .asks = kDamage,
-        .urgent = [](const Fact& fact) { return fact.is("replica", "f") ? std::optional(Urgency::now) : std::nullopt; },
-        .says = "{checksum_failures} pages of {datname} were read with an invalid checksum on the primary {member}: "
-                "switch over to another member, then reinitialize this one",
-        .fix = "pgdba cluster switchover{flag}"},
+    Check{.name = "damage",
+          .from = From::members,
+          .asks = kDamage,
+          .urgent = [](const Fact& fact) { return damaged_primary(fact, true); },
+          .says = "{checksum_failures} pages of {datname} were read with an invalid checksum on the primary {member}: "
+                  "switch over to another member, then reinitialize this one",
+          .fix = "pgdba cluster switchover{flag}"},
+    Check{.name = "damage",
+          .from = From::members,
+          .asks = kDamage,
+          .urgent = [](const Fact& fact) { return damaged_primary(fact, false); },
+          .says = "{checksum_failures} pages of {datname} were read with an invalid checksum on the primary {member}, "
+                  "and no replica is connected: start one and switch over to it, or restore a backup",
+          .fix = "pgdba status{flag}"},
     Check{.name = "archive",
           .from = From::primary,
           .asks = kArchiver,
@@ -101,15 +116,18 @@ constexpr std::array kStorageChecks = {
           .says = "{member} retains {held:bytes} of WAL for {reader}, which is not connected",
           .fix = "pgdba status{flag}",
           .subject = "slot_name"},
+    Check{.name = "slot",
+          .from = From::members,
+          .asks = kSlots,
+          .urgent = [](const Fact& fact) { return fact.find("reader") ? lagging_consumer(fact) : std::nullopt; },
+          .says = "{reader} is lagging: {member} retains {held:bytes} of WAL for it in replication slot {slot_name}",
+          .fix = "{psql} -c 'select * from pg_stat_replication'",
+          .subject = "slot_name"},
     Check{
         .name = "slot",
         .from = From::members,
         .asks = kSlots,
-        .urgent =
-            [](const Fact& fact) {
-              return fact.is("active", "t") && fact.above("held", 10 * kGb) ? std::optional(Urgency::soon)
-                                                                            : std::nullopt;
-            },
+        .urgent = [](const Fact& fact) { return fact.find("reader") ? std::nullopt : lagging_consumer(fact); },
         .says = "the consumer of replication slot {slot_name} is lagging: {member} retains {held:bytes} of WAL for it",
         .fix = "{psql} -c 'select * from pg_stat_replication'",
         .subject = "slot_name"},
@@ -155,14 +173,15 @@ constexpr std::array kStorageChecks = {
           .fix = "pgdba backup drill{flag}"},
     Check{.name = "checksums",
           .from = From::primary,
-          .asks = "SELECT current_setting('data_checksums') AS data_checksums",
+          .asks = "SELECT current_setting('data_checksums') AS data_checksums, setting AS bin_dir FROM pg_config "
+                  "WHERE name = 'BINDIR'",
           .urgent =
               [](const Fact& fact) {
                 return fact.is("data_checksums", "off") ? std::optional(Urgency::advice) : std::nullopt;
               },
           .says = "data checksums are disabled, so corrupted pages go undetected. Stop all members cleanly, then run "
                   "this on each",
-          .fix = "pg_checksums --enable --pgdata DATA_DIRECTORY"},
+          .fix = "{as_owner}{bin_dir:shell}/pg_checksums --enable --pgdata DATA_DIRECTORY"},
 };
 
 }  // namespace

@@ -26,5 +26,8 @@ inline constexpr const char* kFarDisks =
 inline constexpr const char* kClocks = "clocks";  // ahead: seconds before the middle one of all members
 inline constexpr const char* kCertificates = "certificates";  // days, whose: "server" or "authority"
 inline constexpr const char* kDeadRows = "dead rows";         // database, table, dead, percent, autovacuum, statement
+inline constexpr const char* kCollations = "collations";      // database, changes; on a primary: remedy
+inline constexpr const char* kLibraries =
+    "libraries";  // name, error, place; scope and remedy for a role or database, otherwise origin and reset
 
 }  // namespace pgdba::doctor

@@ -2,6 +2,9 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <utility>
+
 #include "base/postgres_versions.h"
 
 namespace pgdba::ops {
@@ -20,6 +23,12 @@ void only_look(net::PgTarget& target, Duration timeout) {
                           {"role", "none"}});
 }
 
+// A library can raise any error. These classes belong to the network, the authentication and the server's state.
+bool may_be_library_error(std::string_view sqlstate) {
+  constexpr std::array<std::string_view, 6> kOtherClasses = {"", "08", "28", "3D", "53", "57"};
+  return !std::ranges::contains(kOtherClasses, sqlstate.substr(0, 2));
+}
+
 double seconds_of(WallTime time) {
   return std::chrono::duration<double>(time.time_since_epoch()).count();
 }
@@ -32,7 +41,14 @@ Task<Told> ask(net::Loop& loop, net::PgTarget target, std::vector<std::string> q
   // Only a superuser can disable login triggers.
   if (!connected && db.sqlstate() == "42501" &&
       std::erase_if(target.settings, [](const auto& setting) { return setting.first == "event_triggers"; }) > 0)
-    connected = co_await db.connect(std::move(target), deadline);
+    connected = co_await db.connect(target, deadline);
+  if (!connected && may_be_library_error(db.sqlstate())) {
+    std::erase_if(target.settings,
+                  [](const auto& setting) { return std::ranges::contains(kSessionPreloadSettings, setting.first); });
+    for (const std::string_view setting : kSessionPreloadSettings) target.settings.emplace_back(setting, "");
+    if (auto bare = co_await db.connect(std::move(target), deadline))
+      out.library_error = std::exchange(connected, std::move(bare)).error().text;
+  }
   if (!connected) {
     out.problem = connected.error().text;
     co_return out;

@@ -1,6 +1,7 @@
 // Queries several members concurrently, in read-only superuser sessions.
 #pragma once
 
+#include <array>
 #include <optional>
 #include <string>
 #include <vector>
@@ -15,10 +16,15 @@ namespace pgdba::ops {
 deploy::ConnectionInfo inspection_connection(const deploy::Deployment& deployment, const wire::Sight& cluster,
                                              size_t index);
 
+// A library in these settings that cannot be loaded makes the login fail.
+inline constexpr std::array<std::string_view, 2> kSessionPreloadSettings = {"session_preload_libraries",
+                                                                            "local_preload_libraries"};
+
 struct Told {
   std::vector<std::optional<net::Rows>> answers;  // one for each question
   std::string problem;                            // why some are missing; empty: none is
   bool connected = false;
+  std::string library_error;    // why the login succeeded only without kSessionPreloadSettings
   std::optional<double> ahead;  // seconds by which its clock is ahead of the local one
 };
 // `questions` has one list per connection. The results are in the same order, and are returned within `timeout`.

@@ -15,6 +15,9 @@ namespace pgdba::ops {
 
 namespace {
 
+// On the servers of `pgdba node`, a member's psql command starts with this.
+constexpr std::string_view kAsPostgres = "sudo -u postgres ";
+
 // `row` supplies the member's commands. Without `value`, the setting returns to its default.
 std::string command_to_change(doctor::Fact row, const std::string& source, const std::string& name,
                               const std::string& value) {
@@ -35,7 +38,8 @@ std::string command_to_change(doctor::Fact row, const std::string& source, const
 std::string setting_remedy(const MemberSight& member, const wire::BadSetting& bad, const doctor::Fact& row) {
   if (bad.name.empty()) return row.text("logs");
   if (bad.source == "alter_system" && member.status->state != model::PgState::running)
-    return fmt::format("sed -i '/^{} *=/d' {}/postgresql.auto.conf   (on {})", bad.name,
+    return fmt::format("{}sed -i '/^{} *=/d' {}/postgresql.auto.conf   (on {})",
+                       row.text("psql").starts_with(kAsPostgres) ? kAsPostgres : "", bad.name,
                        row.find("data_dir") ? doctor::fill("{data_dir:shell}", row) : "DATA_DIRECTORY", member.name);
   return command_to_change(row, bad.source, bad.name, bad.replacement);
 }
@@ -96,6 +100,7 @@ void setting_facts(const std::string& config, doctor::Facts& facts) {
   const bool asynchronous = reading && parsed.synchronous_mode == model::SyncMode::off;
   for (auto& [table, rows] : facts) {
     for (doctor::Fact& row : rows) {
+      row.set("as_owner", std::string(row.text("psql").starts_with(kAsPostgres) ? kAsPostgres : ""));
       if (row.find("setting") == nullptr) continue;
       row.set("mode", asynchronous ? "off" : "on");
       const std::string name = row.text("name");
@@ -128,11 +133,10 @@ doctor::Fact unchecked_fact(const deploy::ConnectionInfo& connection, const Told
                                            fact));
   }
   if (refused || (has_password && connection.closed.empty())) return fact.set("remedy", fact.text("logs"));
-  if (reports("on a data server"))
-    return fact.set("remedy", fmt::format("sudo pgdba doctor{}   (on a data server)", commands.flag()));
-  const bool needs_root = reports("sudo");
-  return fact.set("remedy", fmt::format("{} pgdba doctor{}",
-                                        needs_root ? "sudo" : "PGUSER=SUPERUSER PGPASSWORD=PASSWORD", commands.flag()));
+  if (connection.psql.starts_with(kAsPostgres))
+    return fact.set("remedy",
+                    fmt::format("sudo pgdba doctor{}{}", commands.flag(), has_password ? "" : "   (on a data server)"));
+  return fact.set("remedy", "PGUSER=SUPERUSER PGPASSWORD=PASSWORD pgdba doctor" + commands.flag());
 }
 
 }  // namespace pgdba::ops

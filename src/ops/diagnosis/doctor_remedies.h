@@ -16,7 +16,7 @@ void add_remedy(const Sight& status, const MemberSight& member, doctor::Fact& pr
 void ineffective_setting_facts(const Sight& status, const std::string& config, const Commands& commands,
                                doctor::Facts& facts);
 
-// Adds `mode`, `origin` and `reset` to the rows of the queries.
+// Adds `as_owner`, `mode`, `origin` and `reset` to the rows of the queries.
 void setting_facts(const std::string& config, doctor::Facts& facts);
 
 // A member whose PostgreSQL should accept connections, but on which the checks could not run. `has_password`: pgdba
