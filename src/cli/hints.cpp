@@ -1,5 +1,6 @@
 #include "cli/hints.h"
 
+#include <algorithm>
 #include <cctype>
 
 #include "doctor/checks.h"
@@ -27,17 +28,30 @@ std::string leading_command(const ClusterOptions& commands, std::string_view tex
   return out;
 }
 
-bool hint_is_complete(std::string_view arguments) {
+bool has_option(std::string_view arguments, std::initializer_list<std::string_view> options) {
   for (const char* end : {"   ", "\n", "`", " pgdba "}) arguments = arguments.substr(0, arguments.find(end));
-  for (const char* option : {" --name ", " --cluster ", " --patroni-url ", " --help"}) {
-    if (arguments.find(option) != std::string_view::npos) return true;
+  return std::ranges::any_of(options, [&](std::string_view option) { return arguments.contains(option); });
+}
+
+// Where sudo belongs for a command that follows `before`: in front of its variables, which sudo would otherwise
+// remove. Nothing if the command already runs under sudo.
+std::optional<size_t> place_for_sudo(std::string_view before) {
+  const std::string_view line = before.substr(before.rfind('\n') + 1);
+  if (line.ends_with("$(") && line.contains("sudo sh -c ")) return std::nullopt;
+  while (before.ends_with(' ')) {
+    const size_t value = before.ends_with("' ") ? before.rfind("='", before.size() - 4) : before.size() - 1;
+    if (value == std::string_view::npos || value == 0) break;
+    const size_t word = before.find_last_of(" \n", value - 1) + 1;
+    if (!before.substr(word).starts_with("PG") || !before.substr(word).contains('=')) break;
+    before = before.substr(0, word);
   }
-  return false;
+  return before.ends_with("sudo ") ? std::nullopt : std::optional(before.size());
 }
 
 }  // namespace
 
-void HintQualifier::select(const deploy::Selection& selection) {
+void HintQualifier::select(const deploy::Selection& selection, bool needs_root) {
+  needs_root_ = needs_root;
   latest_ = selection;
   if (!first_) first_ = selection;
   if (first_->target.name != selection.target.name) first_->needs_name = true;
@@ -59,6 +73,12 @@ std::string HintQualifier::option_for(const std::string& command) const {
   return needed ? hint_option("--name", target.name) : "";
 }
 
+bool HintQualifier::needs_sudo(const std::string& command, std::string_view arguments) const {
+  if (has_option(arguments, {" --help", " --patroni-url "})) return false;
+  if (command.starts_with("pgdba node ")) return true;
+  return needs_root_ && commands_.at(command) != ClusterOption::none;
+}
+
 std::string HintQualifier::qualify(std::string_view text) const {
   std::string out;
   size_t copied = 0;
@@ -68,8 +88,18 @@ std::string HintQualifier::qualify(std::string_view text) const {
     const size_t end = at + command.size();
     const std::string_view before = text.substr(0, at);
     const bool mention = before.ends_with(" by `") || before.ends_with(" of `");  // "created by `pgdba up`"
-    if (command.empty() || mention || hint_is_complete(text.substr(end))) continue;
-    out.append(text.substr(copied, end - copied)).append(option_for(command));
+    if (command.empty() || mention) continue;
+    const std::string_view arguments = text.substr(end);
+    if (const auto sudo = place_for_sudo(before); sudo && *sudo >= copied && needs_sudo(command, arguments)) {
+      out.append(text.substr(copied, *sudo - copied)).append("sudo ");
+      copied = *sudo;
+    }
+    out.append(text.substr(copied, end - copied));
+    if (!has_option(arguments, {" --name ", " --cluster ", " --patroni-url ", " --help"})) out += option_for(command);
+    if (!latest_.target.patroni_url.empty() &&
+        has_option(arguments, {" --patroni-url " + latest_.target.patroni_url}) &&
+        !has_option(arguments, {" --cacert "}))
+      out += hint_option("--cacert", latest_.target.cacert);
     copied = end;
   }
   return out.append(text.substr(copied));

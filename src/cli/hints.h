@@ -1,4 +1,4 @@
-// Adds the cluster to each "pgdba …" command that a message suggests, so that it can be copied as printed.
+// Adds the cluster and sudo to each "pgdba …" command that a message suggests, so that it can be copied as printed.
 #pragma once
 
 #include <map>
@@ -21,15 +21,17 @@ class HintQualifier {
 
   // A restore selects its source and then the new cluster. Suggested backup and restore commands refer to the first
   // selection, and all others to the latest.
-  void select(const deploy::Selection& selection);
+  void select(const deploy::Selection& selection, bool needs_root = false);
   [[nodiscard]] std::string qualify(std::string_view text) const;
 
  private:
   [[nodiscard]] std::string option_for(const std::string& command) const;
+  [[nodiscard]] bool needs_sudo(const std::string& command, std::string_view arguments) const;
 
   ClusterOptions commands_;
   std::optional<deploy::Selection> first_;
   deploy::Selection latest_;
+  bool needs_root_ = false;  // for the latest selection
 };
 
 }  // namespace pgdba::cli

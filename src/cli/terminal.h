@@ -10,6 +10,7 @@
 
 #include "base/human.h"
 #include "cli/hints.h"
+#include "deploy/needs_root.h"
 #include "deploy/deployment.h"
 #include "wire/json_value.h"
 
@@ -36,7 +37,7 @@ class Terminal final : public deploy::Progress {
   explicit Terminal(TerminalOptions options, ClusterOptions commands = {});
 
   // Messages pass through qualify(); the caller of data() or show() applies it to the texts that suggest commands.
-  void select(const deploy::Selection& selection) { hints_.select(selection); }
+  void select(const deploy::Selection& selection, bool needs_root = false) { hints_.select(selection, needs_root); }
   [[nodiscard]] std::string qualify(std::string_view text) const { return hints_.qualify(text); }
 
   [[nodiscard]] const TerminalOptions& options() const { return options_; }
@@ -79,7 +80,9 @@ class Terminal final : public deploy::Progress {
 
 struct CommandContext : deploy::Context {
   CommandContext(Terminal& output, client::Registry clusters) : deploy::Context{output, std::move(clusters), {}}, terminal(output) {
-    on_select = [&output](const deploy::Selection& selection) { output.select(selection); };
+    on_select = [this, &output](const deploy::Selection& selection) {
+      output.select(selection, deploy::needs_root(registry, selection.target.name));
+    };
   }
   Terminal& terminal;
 };

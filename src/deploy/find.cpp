@@ -4,10 +4,12 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cstdlib>
 
 #include "base/text.h"
 #include "deploy/clusters.h"
 #include "deploy/compose/compose_deployment.h"
+#include "deploy/needs_root.h"
 #include "deploy/process/process_deployment.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/server_deployment.h"
@@ -99,6 +101,15 @@ Selection select_cluster(const Context& context, const std::string& name) {
   out.needs_cluster = here.size() > 1 && std::ranges::count(here, name) > 0;
   context.on_select(out);
   return out;
+}
+
+// Follows by_name(): the caller's own cluster hides one of this server, which sudo would select instead.
+bool needs_root(const client::Registry& registry, const std::string& name) {
+  if (name.empty()) return false;
+  if (::getuid() == 0 && std::getenv("SUDO_USER") != nullptr) return true;
+  const auto known = registry.read();
+  if (known && std::ranges::contains(*known, name, &Registered::name)) return false;
+  return std::ranges::contains(clusters_here(), name) && !os::exists(cluster_file_path(default_root(name)));
 }
 
 void select_server_cluster(const Context& context, const std::string& name) {

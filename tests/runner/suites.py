@@ -91,8 +91,8 @@ REGULAR = {
 }
 
 LONG_OBSTACLES = {
-    **dict.fromkeys(("long-copies", "long-healing", "long-package", "long-progress", "long-released", "long-servers", "long-stress", "long-timeouts"),
-                    machine.lacks_root),
+    **dict.fromkeys(("long-advice", "long-copies", "long-healing", "long-package", "long-progress", "long-released", "long-servers", "long-stress",
+                     "long-timeouts"), machine.lacks_root),
     **dict.fromkeys(("long-conda", "long-dist", "long-life", "long-upgrade"), lacks_root_or_micromamba),
 }
 LONG_WITH_MANUAL = ("long-backup", "long-dist", "long-docker", "long-matrix", "long-monitoring", "long-package", "long-servers", "long-upgrade")

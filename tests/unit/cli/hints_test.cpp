@@ -27,12 +27,31 @@ TEST_F(ClusterHints, each_command_is_named_once) {
 TEST_F(ClusterHints, only_up_needs_the_name_of_the_only_cluster) {
   EXPECT_EQ(hints.qualify("pgdba up"), "pgdba up");
   hints.select({{"b", "", ""}});
-  EXPECT_EQ(hints.qualify("pgdba logs; pgdba node list; pgdba up"), "pgdba logs; pgdba node list; pgdba up --name b");
+  EXPECT_EQ(hints.qualify("pgdba logs; pgdba node list; pgdba up"),
+            "pgdba logs; sudo pgdba node list; pgdba up --name b");
+}
+
+TEST_F(ClusterHints, commands_that_need_root_get_sudo_once) {
+  hints.select({{"b", "", ""}}, true);
+  for (const auto& [text, expected] : std::map<std::string, std::string>{
+           {"see pgdba logs; sudo pgdba backup", "see sudo pgdba logs; sudo pgdba backup"},
+           {"`pgdba logs --name b x`", "`sudo pgdba logs --name b x`"},
+           {"PGUSER=a PGOPTIONS='-c b=' pgdba logs", "sudo PGUSER=a PGOPTIONS='-c b=' pgdba logs"},
+           {"PGOPTIONS='-c b=' pgdba logs && PGOPTIONS='-c b=' pgdba logs",
+            "sudo PGOPTIONS='-c b=' pgdba logs && sudo PGOPTIONS='-c b=' pgdba logs"}}) {
+    EXPECT_EQ(hints.qualify(text), expected);
+    EXPECT_EQ(hints.qualify(expected), expected);
+  }
+  for (const char* text : {"a pgdba cluster", "pgdba logs --help", "pgdba backup --patroni-url u",
+                           "created by `pgdba up`", "sudo sh -c 'e=$(pgdba logs)'"})
+    EXPECT_EQ(hints.qualify(text), text);
 }
 
 TEST_F(ClusterHints, an_unregistered_cluster_is_selected_by_url) {
   hints.select({{"", "https://a:1", "/my ca"}});
   EXPECT_EQ(hints.qualify("pgdba backup"), "pgdba backup --patroni-url https://a:1 --cacert '/my ca'");
+  EXPECT_EQ(hints.qualify("pgdba backup --patroni-url https://a:1"),
+            "pgdba backup --cacert '/my ca' --patroni-url https://a:1");
   EXPECT_EQ(hints.qualify("pgdba logs x"), "pgdba logs --name CLUSTER x");
 }
 

@@ -245,7 +245,7 @@ Result<int64_t> service_restarts(const NodeFile& node, const std::string& name) 
 }
 
 std::string how_to_see_logs(const NodeFile& node) {
-  return has_systemd() ? fmt::format("journalctl -u 'pgdba-{}-*' -n 50", node.cluster)
+  return has_systemd() ? fmt::format("sudo journalctl -u 'pgdba-{}-*' -n 50", node.cluster)
                        : fmt::format("sudo tail -n 20 {}/*.log", node.in_state("log"));
 }
 
