@@ -125,7 +125,7 @@ std::vector<std::string> ClientAccess::apply(std::string_view config_json, pg::F
     for (const std::string& problem : apply(wire::format_json_value(config.set("postgresql", postgresql)), own)) {
       if (role.pg_hba != inputs.pg_hba)
         problems.push_back(fmt::format("in the role {}: {}{}", name, problem,
-                                       problem.find(" is invalid: ") == std::string::npos ? "" : kRestOmitted));
+                                       problem == conf::parse_access_rules(role.pg_hba).problem ? kRestOmitted : ""));
     }
     role.pg_hba = std::move(own.pg_hba);
     role.pg_ident = std::move(own.pg_ident);

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/postgres_versions.h"
+#include "base/text.h"
 #include "conf/effective.h"
 #include "conf/patroni_keys.h"
 #include "doctor/checks.h"
@@ -55,13 +56,18 @@ void ineffective_facts(const Sight& status, const std::string& config, const mod
   const auto settings = wire::diff_config("{}", config);
   for (const wire::ConfigChange& setting : settings.value_or(std::vector<wire::ConfigChange>())) {
     const std::string problem = conf::stored_setting_problem(setting.path, setting.after, patroni);
-    if (!problem.empty())
-      add(setting.path, fmt::format("{}: {}", setting.path, problem), problem.starts_with("unknown"));
+    const bool unknown =
+        !setting.path.starts_with("postgresql.parameters") && !conf::dynamic_key_slip(setting.path).empty();
+    if (!problem.empty()) add(setting.path, fmt::format("{}: {}", setting.path, problem), unknown);
   }
   if (patroni) return;
   // Values that the members replace; the version only decides how wal_keep_size is spelled.
-  for (const std::string& warning : conf::effective_parameters({}, parsed, kOldestMajor * 10000).warnings)
-    add(warning.substr(0, warning.find(':')), warning, true);
+  for (const auto& [name, value] : parsed.postgresql.parameters) {
+    model::DynamicConfig alone;
+    alone.postgresql.parameters.emplace(name, value);
+    for (const std::string& warning : conf::effective_parameters({}, alone, kOldestMajor * 10000).warnings)
+      add("postgresql.parameters." + lower(name), warning, true);
+  }
 }
 
 }  // namespace
@@ -72,16 +78,14 @@ void add_remedy(const Sight& status, const MemberSight& member, doctor::Fact& pr
   problem.set("start", status.pause ? "pgdba cluster resume" + problem.text("flag") : problem.text("logs"));
   if (!member.status->pgdba) return;
   const wire::PgdbaStatus& own = *member.status->pgdba;
-  const auto shows = [&](const std::string& text) {
-    return !text.empty() && problem.text("text").find(text) != std::string::npos;
-  };
-  if (own.bad_setting && (shows(own.bad_setting->text) || shows(own.failure))) {
+  const bool failed = !own.failure.empty() && !problem.is("code", model::Code("not_streaming").name());
+  if (own.bad_setting && (failed || problem.is("code", model::Code("unusable_setting").name()))) {
     problem.set("remedy", setting_remedy(member, *own.bad_setting, problem));
   } else if (member.kept_back()) {
     problem.set("kept", "t").set("remedy", "pgdba cluster upgrade --finish --dry-run" + problem.text("flag"));
   } else if (!own.job.empty() && own.failure.empty()) {
     problem.set("state", "creating replica");
-  } else if (shows(own.failure)) {
+  } else if (failed) {
     const bool can_clone = own.needs_reinit && status.leader_answers && status.leader != member.name;
     problem.set("remedy",
                 can_clone ? doctor::fill("pgdba cluster reinit {member}{flag}", problem) : problem.text("logs"));
