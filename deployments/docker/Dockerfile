@@ -4,25 +4,29 @@
 #   PGDBA_BINARY=prebuilt docker compose build       takes build/image/pgdba, as the tests do
 #   PG_MAJOR=16 docker compose build                 PostgreSQL 16 from the PostgreSQL project's package archive (not tested)
 ARG BASE_IMAGE=debian:trixie-slim
-ARG PGDBA_BINARY=compiled
+# Empty, or `prebuilt`.
+ARG PGDBA_BINARY=
 
-FROM gcc:16-trixie AS compiled
-RUN echo 'deb http://deb.debian.org/debian trixie-backports main' > /etc/apt/sources.list.d/backports.list \
+# The legacy builder, which Compose 5 uses without buildx, runs unused stages too. So the two alternatives have only
+# ONBUILD steps, which run in the stage `binary`, and the compiler's image is named only if it is needed.
+FROM ${BASE_IMAGE} AS prebuilt
+ONBUILD COPY build/image/pgdba /pgdba
+
+FROM ${PGDBA_BINARY:-gcc:16-trixie} AS compiled
+ONBUILD RUN echo 'deb http://deb.debian.org/debian trixie-backports main' > /etc/apt/sources.list.d/backports.list \
  && apt-get update && apt-get install -y --no-install-recommends cmake/trixie-backports ninja-build libboost-json-dev libssl-dev \
       libutf8proc-dev libpq-dev libyaml-cpp-dev libcli11-dev libfmt-dev libspdlog-dev libabsl-dev libldap-dev \
  && rm -rf /var/lib/apt/lists/*
-COPY CMakeLists.txt CMakePresets.json /src/
-COPY cmake /src/cmake
-COPY src /src/src
-COPY sim /src/sim
-COPY deployments/monitoring /src/deployments/monitoring
-WORKDIR /src
-RUN cmake --preset release -DPGDBA_TESTS=OFF && cmake --build --preset release --target pgdba && install -s build/release/bin/pgdba /pgdba
+ONBUILD COPY CMakeLists.txt CMakePresets.json /src/
+ONBUILD COPY cmake /src/cmake
+ONBUILD COPY src /src/src
+ONBUILD COPY sim /src/sim
+ONBUILD COPY deployments/monitoring /src/deployments/monitoring
+# The image's compiler and libraries can be newer than the tested ones, so a warning is not an error.
+ONBUILD RUN cd /src && cmake --preset release -DPGDBA_TESTS=OFF -DPGDBA_WERROR=OFF && cmake --build --preset release --target pgdba \
+ && install -s build/release/bin/pgdba /pgdba
 
-FROM ${BASE_IMAGE} AS prebuilt
-COPY build/image/pgdba /pgdba
-
-FROM ${PGDBA_BINARY} AS binary
+FROM ${PGDBA_BINARY:-compiled} AS binary
 
 FROM ${BASE_IMAGE}
 ARG PG_MAJOR=17

@@ -234,7 +234,7 @@ services:
       args:
         PG_MAJOR: ${PG_MAJOR:-17}
         PG_NEXT: ${PG_NEXT:-}
-        PGDBA_BINARY: ${PGDBA_BINARY:-compiled}
+        PGDBA_BINARY: ${PGDBA_BINARY:-}
     container_name: check-env
     command: [check-env]
     network_mode: none
