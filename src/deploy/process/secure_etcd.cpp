@@ -76,6 +76,8 @@ class EtcdConversion {
     if (!listed) return std::unexpected(listed.error());
     const auto found = std::ranges::find(*listed, member.name, &wire::etcd::Member::name);
     if (found == listed->end()) return fail(Errc::not_found, member.name + " is not in etcd's member list");
+    // Before 3.5.31 and 3.6.12, etcd would list it as a voter afterward. `pgdba up` creates no learners.
+    if (found->learner) return fail(Errc::denied, member.name + " is an etcd learner and must be promoted first");
     const std::string body = fmt::format(R"({{"ID":"{}","peerURLs":["{}"]}})", found->id, member.peer_url());
     return post(other, "/v3/cluster/member/update", body).transform([](const std::string&) {});
   }

@@ -271,6 +271,54 @@ def test_new_addresses_with_one_two_and_four_servers(servers):
     assert votes(db1) == ["voter", "learner", "voter", "voter"]
 
 
+def test_a_learner_with_a_new_address_gets_a_real_vote(servers):
+    """etcd listed the updated learner as a voter and never promoted it, so three servers tolerated no failure."""
+    db1, db2, db3 = servers(3)
+    token = create(db1)
+    db1.psql("create table t (id int)")
+    join(db2, token)
+    change_address(db2)
+    db2.pgdba("node", "set-address", "--yes", seconds=300)
+    after_change = votes(db1)
+    join(db3, token)
+    assert_three_voters(db1)
+    db3.pgdba("stop", "etcd")
+    wait_until("a write to etcd without db3", 30, lambda: etcdctl(db1, "put", "test", "kept"), every=1)
+    write(db2)
+    assert after_change == ["voter", "learner"]
+
+
+def test_a_learner_is_added_again_after_an_interruption_and_an_outage(servers):
+    db1, db2, db3, db4 = servers(4)
+    token = create(db1)
+    for server in (db2, db3):
+        join(server, token)
+    join(db4, db1.pgdba("node", "token").out.split()[-1])
+    voters = member_ids(db1)
+    learner = voters.pop("db4")
+    change_address(db4)
+
+    for server in (db1, db2, db3):  # db4 gets no certificate, so the command stops after the removal
+        server.pgdba("stop", "keeper")
+    assert "the new certificate" in db4.pgdba("node", "set-address", "--yes", "--timeout", 20, code=4, seconds=120).err
+    assert member_ids(db1) == voters
+    assert "pgdba node set-address" in db4.pgdba("node", "start", "--timeout", 1, code=1).err
+    for server in (db1, db2, db3):
+        server.pgdba("start", "keeper")
+
+    db3.pgdba("stop", "etcd")  # etcd adds no member now
+    assert "etcd on this server" in db4.pgdba("node", "set-address", "--yes", "--timeout", 20, code=4, seconds=120).err
+    streaming = f"select state from pg_stat_replication where client_addr = '{db4.address}'"
+    wait_until("db4 replicates without its etcd member", 60, lambda: db1.psql(streaming).out == "streaming\n", every=1)
+    assert member_ids(db1) == voters
+
+    start(db3)
+    wait_until("the keeper adds db4", 150, lambda: member_ids(db1).get("db4", learner) != learner, every=1)
+    start(db4)
+    assert votes(db1) == ["voter", "voter", "voter", "learner"]
+    assert_three_voters(db1)
+
+
 def test_a_rejected_join_keeps_the_token_and_a_rebuild_includes_the_newest_server(servers):
     db = db1, db2, db3 = servers(3)
     token = create(db1)

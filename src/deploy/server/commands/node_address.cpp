@@ -2,6 +2,10 @@
 //
 // An etcd member connects to its peers itself, so it counts toward the quorum before they know its new address. Every
 // step can be repeated; previous_address_file() exists until the cluster has recorded the change.
+//
+// A learner is removed instead of updated: before 3.5.31 and 3.6.12, etcd lists an updated learner as a voter although
+// it cannot vote. The keeper then adds a new member (etcd_repair.h). etcd refuses that while a voter is down, so the
+// other services do not wait for it.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -48,11 +52,16 @@ Result<void> publish_address(net::Loop& loop, const AddressChange& change) {
   EtcdMembers etcd(loop, node, cluster->source);
   Server previous = node.self;
   for (const std::string& address : change.addresses) {
+    if (address == node.self.address) continue;
+    // Another server can have joined with this address since an interrupted attempt. Its member has no name at first.
+    const auto holder = std::ranges::find(cluster->servers, address, &Server::address);
+    if (holder != cluster->servers.end() && holder->name != node.self.name) continue;
     previous.address = address;
     const EtcdMember* member = cluster->member_of(previous);
     if (member == nullptr || (!member->name.empty() && member->name != node.self.name)) continue;
-    auto done = net::run_blocking(loop, etcd.update(member->id, etcd_peer_url(node.self), deadline), deadline);
-    if (!done) return done;
+    auto request = member->learner ? etcd.remove(member->id, deadline)
+                                   : etcd.update(member->id, etcd_peer_url(node.self), deadline);
+    if (auto done = net::run_blocking(loop, std::move(request), deadline); !done) return done;
   }
   auto store = open_store(loop, node);
   if (!store) return std::unexpected(store.error());
@@ -67,6 +76,22 @@ Result<void> write_address_files(net::Loop& loop, const NodeFile& node) {
   if (auto done = os::write_atomic(node.certificate(), *certificate, 0644); !done) return done;
   if (auto done = node.self.etcd ? write_etcd_urls(node) : Result<void>(); !done) return done;
   return ensure_secrets(node).and_then([&](const Secrets& secrets) { return write_settings(node, secrets, false); });
+}
+
+// etcd cannot start with the data of a removed member. The member list decides, so that this also completes an attempt
+// that was interrupted after the removal.
+Result<void> retire_removed_etcd_data(Context& context, const NodeFile& node, const os::Identity& owner) {
+  if (!node.self.etcd || !has_etcd_wal(node)) return {};
+  const auto cluster = query_membership(context.loop, node);
+  if (!cluster) return std::unexpected(cluster.error());
+  const bool named = std::ranges::contains(cluster->members, node.self.name, &EtcdMember::name);
+  if (named || cluster->member_of(node.self) != nullptr) return {};
+  if (auto done = stop_services(node, {"etcd"}, owner, 60s); !done) return done;
+  const os::ActAs act(owner);
+  const auto kept = move_etcd_data_aside(node, context.loop.wall_now());
+  if (!kept) return std::unexpected(kept.error());
+  context.progress.say(fmt::format("replacing the etcd member of {}; its old data is in {}", node.self.name, *kept));
+  return {};
 }
 
 Outcome<void> apply_address(Context& context, const AddressChange& change, const os::Identity& owner,
@@ -91,6 +116,9 @@ Outcome<void> apply_address(Context& context, const AddressChange& change, const
     if (auto done = start_services(node, {"etcd"}, owner); !done) return done.transform_error(failure);
   }
   if (auto done = publish(); !done) return done;
+  auto retired = wait_until(node, deadline, "the check of this server's etcd member",
+                            [&] { return retire_removed_etcd_data(context, node, owner); });
+  if (!retired) return retired;
   return os::remove_tree(previous_address_file(node)).transform_error(failure);
 }
 
