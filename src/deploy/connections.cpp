@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "base/text.h"
 #include "deploy/server/node_file.h"
 
@@ -19,6 +21,12 @@ std::string address_list(const std::vector<net::PgTarget>& targets) {
   std::vector<std::string> addresses;
   for (const net::PgTarget& target : targets) addresses.push_back(host_port(target.host, target.port));
   return join(addresses, ",");
+}
+
+// Since 42.7.11, PgJDBC spends all of `connectTimeout` on a silent server. In a fixed order, every retry would too.
+const char* jdbc_host_order(const std::vector<net::PgTarget>& targets) {
+  const auto elsewhere = [&](const net::PgTarget& target) { return target.host != targets.front().host; };
+  return std::ranges::any_of(targets, elsewhere) ? "&loadBalanceHosts=true" : "";
 }
 
 std::string tls_parameters(const net::PgTarget& target) {
@@ -51,11 +59,13 @@ Urls Connections::urls(const std::string& user, const std::string& database) con
     libpq.append(kLibpqConnectTimeout).append(kLibpqSocketTimeouts);
     jdbc.append(kJdbcConnectTimeout).append(kJdbcSocketTimeout);
   }
+  out.jdbc += jdbc_host_order(members);
   out.psql = fmt::format("psql '{}'", out.libpq);
   if (poolers.empty()) return out;
   const std::string base = fmt::format("postgresql://{}@{}/{}", user, address_list(poolers), database);
   out.pooler.libpq = libpq.empty() ? base : base + "?" + libpq.substr(1);
   out.pooler.jdbc = fmt::format("jdbc:postgresql://{}/{}?user={}{}", address_list(poolers), database, user, jdbc);
+  out.pooler.jdbc += jdbc_host_order(poolers);
   out.pooler.psql =
       fmt::format("PGPASSFILE={} psql {}", out.passfile, libpq.empty() ? base : "'" + out.pooler.libpq + "'");
   out.pooler_ro = base + "_ro?target_session_attrs=any" + libpq;

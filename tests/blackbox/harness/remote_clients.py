@@ -23,6 +23,11 @@ def url(driver, user="app", database="postgres", certificate="ca.crt"):
     return blocks(driver)[0].replace("10.0.0.", "10.77.0.").replace("USER", user).replace("DATABASE", database).replace("ca.crt", certificate)
 
 
+def in_listed_order(jdbc_url):
+    """For a test whose client must try the first server first."""
+    return jdbc_url.replace("&loadBalanceHosts=true", "")
+
+
 class Client:
     """A driver's program on the application's host. It is killed with that host."""
 

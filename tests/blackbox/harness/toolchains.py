@@ -28,12 +28,18 @@ def script(interpreter, package=None):
     return lambda directory, file: [need(interpreter, package or interpreter), CLIENTS / file]
 
 
-def java(directory, file):
+def newest_jdbc():
+    """The driver of Debian testing."""
+    tool = CLIENTS.parents[2] / "tools" / "postgres-version"
+    return subprocess.check_output([tool, "pgjdbc"], text=True, timeout=300).strip() + "/postgresql.jar"
+
+
+def java(directory, file, driver=JDBC):
     need("javac", "default-jdk-headless")
     if not os.path.exists(JDBC):
         pytest.fail(f"{JDBC} is missing; Debian package: libpostgresql-jdbc-java")
     subprocess.run(["javac", "-cp", JDBC, "-d", directory, CLIENTS / file], check=True)
-    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{JDBC}:{directory}", file.removesuffix(".java")]
+    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{driver}:{directory}", file.removesuffix(".java")]
 
 
 def golang(directory, file):

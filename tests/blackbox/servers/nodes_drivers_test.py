@@ -11,8 +11,8 @@ import pytest
 from harness.nodes import CONFIG_DIR, create, join, write
 from harness.partitions import ALL, drop
 from harness.releases import wait_healthy
-from harness.remote_clients import CONNECT_DEADLINE, INSERT, PASSWORD, PSQL, SLEEP, STATEMENT_DEADLINE, Client, blocks, url
-from harness.toolchains import CLIENTS, golang, java, node
+from harness.remote_clients import CONNECT_DEADLINE, INSERT, PASSWORD, PSQL, SLEEP, STATEMENT_DEADLINE, Client, blocks, in_listed_order, url
+from harness.toolchains import CLIENTS, JDBC, golang, java, newest_jdbc, node
 from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
@@ -20,15 +20,16 @@ pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(os.geteuid() != 0, re
 PROGRAMS = {"JDBC": (java, "TimeoutsJdbc.java"), "pgx": (golang, "timeouts_pgx.go"), "node-postgres": (node, "timeouts_pg.mjs")}
 
 
-@pytest.mark.parametrize("driver", ["pgx", "node-postgres"])
+@pytest.mark.parametrize("driver", ["JDBC", "pgx", "node-postgres"])
 def test_the_programs_contain_the_documented_code(driver):
-    source = (CLIENTS / PROGRAMS[driver][1]).read_text().replace("\t", "")
+    source = (CLIENTS / ("PerHostTimeout.java" if driver == "JDBC" else PROGRAMS[driver][1])).read_text().replace("\t", "")
     assert blocks(driver)[1:] and all(block in source for block in blocks(driver)[1:])
 
 
 def test_drivers_leave_a_silent_server(servers, tmp_path):
     db1, db2, db3, host = servers(4)
     commands = {"libpq": [*PSQL, url("libpq")], **{driver: [*build(tmp_path, file), url(driver)] for driver, (build, file) in PROGRAMS.items()}}
+    commands["JDBC"][-1] = in_listed_order(url("JDBC"))
     commands["node-postgres"] += [url("node-postgres").replace(db1.address, server.address) for server in (db2, db3)]
     token = create(db1)
     join(db2, token)
@@ -67,3 +68,41 @@ def test_drivers_leave_a_silent_server(servers, tmp_path):
             status, output, ended = statement.result()
             assert status != 0 and re.search("timed out|timeout", output), f"{name}: {output}"
             print(f"{name}: failed after {ended - silent_since:.1f} s")
+
+
+def delay_connections(source, target):
+    """Drops the first SYN of each connection. Without latency, a connection succeeds even with a timeout of 1 ms."""
+    target.command("nft", "add table ip slow; add set ip slow seen { type inet_service; flags dynamic; }; "
+                   "add chain ip slow in { type filter hook input priority 0; }; "
+                   f"add rule ip slow in ip saddr {source.address} tcp flags syn tcp sport != @seen add @seen {{ tcp sport }} drop")
+
+
+def test_old_and_new_jdbc_drivers_pass_a_silent_first_server(servers, tmp_path):
+    """Since 42.7.11, the first server used up connectTimeout and left 1 ms for each of the others, in every attempt."""
+    drivers = {"installed": JDBC, "newest": newest_jdbc()}
+    db1, db2, db3, host = servers(4)
+    token = create(db1)
+    for server in (db2, db3):
+        join(server, token)
+    wait_healthy(db1)
+    db1.psql(f"create role app login password '{PASSWORD}'; create table t (id int); grant all on t to app")
+    certificate = f"{CONFIG_DIR}/ca.crt"
+    shutil.copy(f"/proc/{db1.first}/root{certificate}", host.home)
+    wait_until("env lists all servers", 60, lambda: db3.address in db1.pgdba("env").out, every=0.5)
+    variables = db1.pgdba("env", "-o", "json").json()
+    db1.pgdba("cluster", "switchover", "--candidate", db3.name, "--yes", seconds=120)
+    drop(host, db1, ALL)
+    for server in (db2, db3):
+        delay_connections(host, server)
+
+    java(tmp_path, "PerHostTimeout.java")
+    for version, driver in drivers.items():
+        program = java(tmp_path, "TimeoutsJdbc.java", driver)
+        for name in ("PGDBA_POOLER_JDBC_URL", "PGDBA_DIRECT_JDBC_URL"):
+            printed = variables[name].replace("user=postgres", "user=app").replace(certificate, "ca.crt")
+            # With the newest driver, at most every second attempt fails on average.
+            retried = [printed, "1" if driver == JDBC else "25"]
+            for arguments in ([in_listed_order(printed) + "&socketFactory=PerHostTimeout"], retried):
+                status, output, _ = Client(host, [*program, *arguments]).run(INSERT, STATEMENT_DEADLINE)
+                assert status == 0, f"{version} driver, {arguments}: {output}"
+                print(f"{version} driver, {arguments}: {output}")

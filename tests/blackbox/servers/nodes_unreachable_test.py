@@ -16,7 +16,7 @@ from harness.node_leader import primary_first
 from harness.nodes import CONFIG_DIR, running_three
 from harness.partitions import ALL, POSTGRES, drop
 from harness.releases import wait_healthy
-from harness.remote_clients import CONNECT_DEADLINE, INSERT, PASSWORD, PSQL, Client, url
+from harness.remote_clients import CONNECT_DEADLINE, INSERT, PASSWORD, PSQL, Client, in_listed_order, url
 from harness.sites import direct
 from harness.toolchains import java
 from harness.waiting import stays, wait_until
@@ -127,7 +127,7 @@ def test_clients_leave_a_pooler_that_is_cut_off(site, tmp_path):
             for _ in range(4):  # both workers
                 assert REFUSAL in site.run(INSERT, site.url(site.first))
             assert site.run(f"{INSERT};\n\\echo :HOST") == f"{site.primary.address}\n"
-            assert Client(site.host, [*jdbc, site.url(driver="JDBC")]).run(INSERT, CONNECT_DEADLINE)[:2] == (0, "connected\n")
+            assert Client(site.host, [*jdbc, in_listed_order(site.url(driver="JDBC"))]).run(INSERT, CONNECT_DEADLINE)[:2] == (0, "connected\n")
             # The pooler has never looked up this role's password.
             assert site.run("select pg_is_in_recovery()", site.url(site.first, user="reader", database="postgres_ro")) == "t\n"
             assert REFUSAL in console(site.first, "show cluster")
