@@ -6,15 +6,14 @@
 
 #include "base/text.h"
 #include "os/durable.h"
+#include "wire/backup_jobs.h"
 
 namespace pgdba::agent {
 
 namespace {
 
-wire::JsonValue login_json(const pg::Login& login) {
-  wire::JsonValue out, options;
-  for (const auto& [name, value] : login.options) options.set(name, value);
-  return out.set("user", login.user).set("password", login.password.reveal()).set("options", std::move(options));
+wire::jobs::Login job_login(const pg::Login& login) {
+  return {login.user, login.password, login.options};
 }
 
 }  // namespace
@@ -24,60 +23,69 @@ std::string unguessable_job_id() {
   return fmt::format("{:08x}{:08x}{:08x}{:08x}", random(), random(), random(), random());
 }
 
-Task<wire::JsonValue> BackupJob::report(BootTime deadline) const {
+Task<wire::jobs::Report> BackupJob::report(BootTime deadline) const {
   const auto ended = co_await process->wait(deadline);
-  wire::JsonValue out, said = wire::JsonValue::list();
+  wire::jobs::Report out;
+  std::vector<std::string> said;
   for (const std::string& line : split(process->output(), '\n')) {
-    auto json = wire::parse_json_value(line);
-    if (json && !(*json)["say"].is_null()) {
-      said.add((*json)["say"]);
-    } else if (json && ended) {
-      out = std::move(*json);
+    if (auto progress = wire::decode_text<wire::jobs::ProgressLine>(line)) {
+      said.push_back(std::move(progress->say));
+    } else if (auto last = wire::decode_text<wire::jobs::Report>(line); last && ended) {
+      out = std::move(*last);
     }
   }
-  if (ended && out.is_null()) out.set("error", fmt::format("the {} job {}", kind, ended->describe())).set("lost", true);
-  co_return out.set("said", std::move(said));
+  if (ended && !out.ended()) {
+    out.error = fmt::format("the {} job {}", kind, ended->describe());
+    out.lost = true;
+  }
+  out.said = std::move(said);
+  co_return out;
 }
 
-net::ProcessSpec BackupJobs::command(const wire::JsonValue& order, const wire::JsonValue& plan) const {
+wire::jobs::Member BackupJobs::describe_member(const std::optional<wire::BackupPlan>& plan) const {
   const pg::Settings& settings = local_.settings();
   const net::PgTarget server = local_.server().local_target("");
-  wire::JsonValue member, others = wire::JsonValue::list(), given;
+  std::vector<wire::jobs::OtherMember> others;
   if (const model::ClusterView* cluster = node_.cluster()) {
     for (const auto& [name, other] : cluster->members) {
-      if (name != settings.name) others.add(wire::JsonValue().set("name", name).set("conn_url", other.value.conn_url));
+      if (name != settings.name) others.push_back({name, other.value.conn_url});
     }
   }
-  member.set("name", settings.name)
-      .set("leads", node_.believes_leader())
-      .set("others", std::move(others))
-      .set("plan", plan);
-  member.set("data_dir", settings.layout.data_dir)
-      .set("state_dir", settings.layout.state_dir)
-      .set("run_dir", settings.layout.run_dir);
-  member.set("bin_dir", local_.install().bin_dir).set("postgres", local_.install().major());
-  member.set("host", node_.settings().postgresql.connect_address.host)
-      .set("socket", server.host)
-      .set("port", int{server.port});
-  member.set("superuser", login_json(settings.superuser)).set("replication", login_json(settings.replication));
-  member.set("rewind", login_json(settings.rewind_login()))
-      .set("own_archive", node_.settings().postgresql.parameters.contains("archive_command"));
+  return {.name = settings.name,
+          .leads = node_.believes_leader(),
+          .others = std::move(others),
+          .plan = plan,
+          .data_dir = settings.layout.data_dir,
+          .state_dir = settings.layout.state_dir,
+          .run_dir = settings.layout.run_dir,
+          .bin_dir = local_.install().bin_dir,
+          .postgres = local_.install().major(),
+          .host = node_.settings().postgresql.connect_address.host,
+          .socket = server.host,
+          .port = server.port,
+          .superuser = job_login(settings.superuser),
+          .replication = job_login(settings.replication),
+          .rewind = job_login(settings.rewind_login()),
+          .own_archive = node_.settings().postgresql.parameters.contains("archive_command")};
+}
+
+net::ProcessSpec BackupJobs::command(const wire::jobs::Request& request) const {
   net::ProcessSpec spec;
   spec.argv = {"/proc/self/exe", subcommand_};
   // This job never ends, so a restart of the agent must not wait for it.
-  if (order.text("job") == "serve") spec.argv.emplace_back("serve");
-  spec.env = {{"PGDBA_BACKUP_JOB", wire::format_json_value(given.set("order", order).set("member", std::move(member)),
-                                                           JsonStyle::compact)}};
+  if (wire::jobs::name_of_order(request.order) == wire::jobs::Serve::kJob) spec.argv.emplace_back("serve");
+  spec.env = {{wire::jobs::kRequestVariable, wire::format_json_value(wire::encode(request), JsonStyle::compact)}};
   spec.cwd = "/";
   spec.capture_bytes = wire::kMaxJsonValue;
   spec.parent_death_signal = SIGKILL;
   return spec;
 }
 
-Result<std::shared_ptr<BackupJob>> BackupJobs::start(const wire::JsonValue& order, const wire::JsonValue& plan) {
-  auto process = net::Process::start(loop_, command(order, plan));
+Result<std::shared_ptr<BackupJob>> BackupJobs::start(const wire::jobs::Request& request) {
+  auto process = net::Process::start(loop_, command(request));
   if (!process) return std::unexpected(process.error());
-  return std::make_shared<BackupJob>(BackupJob{order.text("job"), loop_.now(), std::move(*process)});
+  return std::make_shared<BackupJob>(
+      BackupJob{wire::jobs::name_of_order(request.order), loop_.now(), std::move(*process)});
 }
 
 }  // namespace pgdba::agent

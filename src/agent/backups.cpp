@@ -22,6 +22,7 @@ namespace pgdba::agent {
 namespace {
 
 using wire::JsonValue;
+namespace jobs = wire::jobs;
 
 constexpr Duration kSurveyEach = 60s;
 constexpr int kSurveyShare = 50;  // a large repository is listed for one part in so many of the time
@@ -47,28 +48,23 @@ std::string damage_warning(const JsonValue& figures) {
                      member);
 }
 
-JsonValue refusal_of(const Error& error) {
-  return JsonValue().set("error", error.text).set("refused", error.code == Errc::denied);
-}
-
 constexpr Duration kOrderAppears = 30s;  // the write to etcd and its arrival through the watch
 
 bool removes_staged_data(std::string_view job) {
-  return job == "stage" || job == "discard";
+  return job == jobs::Stage::kJob || job == jobs::Discard::kJob;
 }
 
 std::string backup_job_summary(std::string_view job) {
-  if (job == "examine") return "checking access to the backup repository";
-  if (job == "mark") return "checking that all members share the backup repository";
-  if (job == "create") return "initializing the backup repository";
-  if (job == "settle") return "applying the backup configuration";
-  if (job == "survey") return "reading the backup status";
-  if (job == "flush") return "archiving pending WAL";
-  if (job == "drill") return "running a restore test";
-  if (job == "drilled") return "recording the result of the restore test";
-  if (job == "movable") return "checking that the data directory can be replaced";
-  if (job == "stage") return "restoring a backup into a staging directory";
-  if (job == "password_digest") return "checking whether a password has changed during the restore";
+  if (job == jobs::Examine::kJob) return "checking access to the backup repository";
+  if (job == jobs::Mark::kJob) return "checking that all members share the backup repository";
+  if (job == jobs::CreateStanza::kJob) return "initializing the backup repository";
+  if (job == jobs::Settle::kJob) return "applying the backup configuration";
+  if (job == jobs::Flush::kJob) return "archiving pending WAL";
+  if (job == jobs::Drill::kJob) return "running a restore test";
+  if (job == jobs::RecordDrill::kJob) return "recording the result of the restore test";
+  if (job == jobs::CheckMovable::kJob) return "checking that the data directory can be replaced";
+  if (job == jobs::Stage::kJob) return "restoring a backup into a staging directory";
+  if (job == jobs::DigestPasswords::kJob) return "checking whether a password has changed during the restore";
   return fmt::format("running backup job {}", log::quoted(job));
 }
 
@@ -81,11 +77,11 @@ Backups::Backups(net::Loop& loop, rest::Node& node, LocalPg& local)
     if (action.from == model::kRemotePrimary || action.conn_url.empty()) return out;
     if (node_.dynamic().site.linked && node_.dynamic().standby_cluster) return out;  // its backups may have diverged
     if (os::target_exists(pg::restored_origin(local_.settings().layout))) {
-      const JsonValue job = JsonValue().set("job", "clone_origin").set("conn_url", action.conn_url);
-      out.methods.insert(out.methods.begin(), pg::CloneMethod{"pgdba restore", jobs_.command(job, JsonValue())});
+      const jobs::Request request = jobs_.request(jobs::CloneOrigin{action.conn_url}, std::nullopt);
+      out.methods.insert(out.methods.begin(), pg::CloneMethod{"pgdba restore", jobs_.command(request)});
     }
     if (plan_ && plan_->enabled && plan_->clone) {
-      const pg::CloneMethod method{"pgdba backup", jobs_.command(JsonValue().set("job", "clone"), json_of(*plan_))};
+      const pg::CloneMethod method{"pgdba backup", jobs_.command(jobs_.request(jobs::CloneBackup(), plan_))};
       out.methods.insert(std::ranges::find(out.methods, "basebackup", &pg::CloneMethod::name), method);
     }
     return out;
@@ -117,13 +113,33 @@ void Backups::take(const model::ClusterView& view, const dcs::KeyValue& replacem
   changed_.notify();
 }
 
+template <class Order>
+Task<std::optional<typename Order::Reply>> Backups::tend(Duty& duty, Order order, bool wanted, Duration retry) {
+  jobs::Report report;
+  if (const auto job = duty.job; job && job->done()) {
+    report = co_await job->report(loop_.after(1s));
+    if (duty.job != job) co_return std::nullopt;  // the plan has changed meanwhile
+  } else if (!job && wanted && plan_ && loop_.now() >= duty.next) {
+    auto started = jobs_.start(jobs_.request(order, plan_));
+    if (started) duty.job = std::move(*started);
+    if (!started) report = jobs::report_of(started.error());
+  }
+  if (!report.ended()) co_return std::nullopt;
+  auto reply = wire::decode<typename Order::Reply>(report.result.value_or(nullptr));
+  const std::string problem = report.error.value_or(reply ? "" : "invalid result: " + reply.error().text);
+  if (!problem.empty() && problem != duty.problem) log::warning("backup", "{} failed: {}", Order::kJob, problem);
+  duty = {nullptr, reply ? BootTime::max() : loop_.after(retry), problem};
+  if (!reply) co_return std::nullopt;
+  co_return std::move(*reply);
+}
+
 Task<void> Backups::run() {
   for (;;) {
     review_asked();
     const bool enabled = plan_ && plan_->enabled;
     if (enabled) {
-      (void)co_await tend(settling_, "settle", true, kSoon);
-      (void)co_await tend(serving_, "serve", true, kSoon);
+      (void)co_await tend(settling_, jobs::Settle(), true, kSoon);
+      (void)co_await tend(serving_, jobs::Serve(), true, kSoon);
       co_await lead();
       co_await undo_archive_overrides();
       co_await watch_archiver();
@@ -134,52 +150,34 @@ Task<void> Backups::run() {
   }
 }
 
-Task<std::optional<JsonValue>> Backups::tend(Duty& duty, const char* kind, bool wanted, Duration retry,
-                                             JsonValue order) {
-  JsonValue report;
-  if (const auto job = duty.job; job && job->done()) {
-    report = co_await job->report(loop_.after(1s));
-    if (duty.job != job) co_return std::nullopt;  // the plan has changed meanwhile
-  } else if (!job && wanted && plan_ && loop_.now() >= duty.next) {
-    auto started = jobs_.start(order.set("job", kind), json_of(*plan_));
-    if (started) duty.job = std::move(*started);
-    if (!started) report = refusal_of(started.error());
-  }
-  if (report.is_null()) co_return std::nullopt;
-  const std::string problem = report.text("error");
-  if (!problem.empty() && problem != duty.problem) log::warning("backup", "{} failed: {}", kind, problem);
-  duty = {nullptr, problem.empty() ? BootTime::max() : loop_.after(retry), problem};
-  if (!problem.empty()) co_return std::nullopt;
-  co_return report["result"];
-}
-
 Task<void> Backups::lead() {
   const auto& answers = local_.reading().answers;
   if (!node_.believes_leader() || node_.dynamic().standby_cluster) leading_ = {};
   if (!node_.believes_leader() || node_.dynamic().standby_cluster || !answers || answers->in_recovery) co_return;
-  (void)co_await tend(leading_.record, "record_stanza", true, kSoon);
+  (void)co_await tend(leading_.record, jobs::RecordStanza(), true, kSoon);
   const BootTime began = leading_.survey.job ? leading_.survey.job->began : loop_.now();
-  auto figures = co_await tend(leading_.survey, "survey", true, kSoon);
+  auto figures = co_await tend(leading_.survey, jobs::Survey(), true, kSoon);
   if (!plan_) co_return;
   if (figures) {
     // A gap after a failover is filled automatically (pg/archive/archive_gap.h). One that remains at the second check
     // requires a new backup.
-    const std::string missing = figures->text("missing");
-    if (!missing.empty() && missing == leading_.figures.text("missing")) figures->set("lasting_gap", true);
-    if ((*figures)["newest_backup"] != leading_.figures["newest_backup"]) leading_.backup.problem.clear();
+    const jobs::BackupFigures earlier = leading_.figures.value_or(jobs::BackupFigures());
+    if (figures->missing && figures->missing == earlier.missing) figures->lasting_gap = true;
+    if (figures->newest_backup != earlier.newest_backup) leading_.backup.problem.clear();
     leading_.figures = std::move(*figures);
     leading_.survey.next = loop_.after(std::max<Duration>(kSurveyEach, (loop_.now() - began) * kSurveyShare));
   }
-  const auto newest = leading_.figures["newest_backup"].as_integer();
-  const bool due = wire::backup_is_due(*plan_, newest ? std::optional(wire::at_epoch_second(*newest)) : std::nullopt,
-                                       loop_.wall_now()) ||
-                   (leading_.figures.boolean("lasting_gap") && plan_->every > 0s);
-  const bool known = !leading_.figures.is_null() && !leading_.survey.job && leading_.survey.problem.empty();
-  const bool busy = std::ranges::any_of(
-      asked_, [](const auto& entry) { return entry.second.job->kind == "backup" && !entry.second.ended; });
+  const auto& latest = leading_.figures;
+  const bool due = latest && (wire::backup_is_due(*plan_, latest->newest_backup.transform(wire::at_epoch_second),
+                                                  loop_.wall_now()) ||
+                              (latest->lasting_gap.value_or(false) && plan_->every > 0s));
+  const bool known = !leading_.survey.job && leading_.survey.problem.empty();
+  const bool busy = std::ranges::any_of(asked_, [](const auto& entry) {
+    return entry.second.job->kind == jobs::TakeBackup::kJob && !entry.second.ended;
+  });
   const Duration retry = std::min<Duration>(kBackupAgain, plan_->every);
-  if (const auto made = co_await tend(leading_.backup, "backup", due && known && !busy, retry)) {
-    log::info("backup", "the scheduled backup completed, read from {}", made->text("read_from"));
+  if (const auto made = co_await tend(leading_.backup, jobs::TakeBackup(), due && known && !busy, retry)) {
+    log::info("backup", "the scheduled backup completed, read from {}", made->read_from);
     leading_.survey = leading_.backup = {};
   }
 }
@@ -213,9 +211,9 @@ Task<void> Backups::watch_archiver() {
 }
 
 Task<void> Backups::measure_wal_disk(bool wanted) {
-  const auto measured = co_await tend(wal_disk_.measuring, "wal_disk", wanted, kSoon);
+  const auto measured = co_await tend(wal_disk_.measuring, jobs::MeasureWalDisk(), wanted, kSoon);
   if (!measured) co_return;
-  wal_disk_.max_wal_bytes = static_cast<uint64_t>(measured->integer("max_wal_bytes"));
+  wal_disk_.max_wal_bytes = measured->max_wal_bytes;
   wal_disk_.measuring.next = loop_.after(kSoon);
 }
 
@@ -229,17 +227,16 @@ Task<void> Backups::undo_archive_overrides() {
     overrides_ = {{}, now};
     co_return;
   }
-  JsonValue order;
-  if (overrides_.absent_at) order.set("since", wire::epoch_seconds(*overrides_.absent_at));
+  const jobs::UndoOverrides order{overrides_.absent_at.transform(wire::epoch_seconds)};
   const bool running = plan_ && plan_->enabled && local_.reading().answers.has_value();
-  const auto undone = co_await tend(overrides_.undo, "undo_overrides", running, kSoon, std::move(order));
+  const auto undone = co_await tend(overrides_.undo, order, running, kSoon);
   if (!undone) co_return;
   overrides_.undo = {};
-  if (undone->text("settings").empty()) co_return;
+  if (undone->settings.empty()) co_return;
   overridden_.text = fmt::format(
       "ALTER SYSTEM SET {} was undone, because backups are enabled; to archive elsewhere, run pgdba backup disable "
       "first",
-      undone->text("settings"));
+      join(undone->settings, ", "));
   overridden_.until = loop_.after(kOverrideShown);
   log::warning("backup", "{}", overridden_.text);
 }
@@ -268,57 +265,62 @@ Task<void> Backups::note_behind() {
 void Backups::review_asked() {
   for (auto& [id, asked] : asked_) {
     const std::string& kind = asked.job->kind;
-    if (kind == "backup" && !node_.believes_leader()) (void)asked.job->process->signal(SIGKILL);
+    if (kind == jobs::TakeBackup::kJob && !node_.believes_leader()) (void)asked.job->process->signal(SIGKILL);
     if (asked.ended || !asked.job->done()) continue;
     asked.ended = loop_.now();
-    if (kind == "backup" || kind == "drilled" || kind == "catalog") leading_.survey = {};
+    if (kind == jobs::TakeBackup::kJob || kind == jobs::RecordDrill::kJob || kind == jobs::ListBackups::kJob)
+      leading_.survey = {};
   }
   std::erase_if(asked_, [this](const auto& entry) {
     return entry.second.ended && loop_.now() > *entry.second.ended + kResultKept;
   });
 }
 
-Task<JsonValue> Backups::begin(JsonValue order) {
+Task<jobs::Report> Backups::begin(JsonValue json, bool authenticated) {
+  const auto order = jobs::decode_any_order<jobs::BackupOrder>(json);
+  if (!order) co_return jobs::report_of(order.error());
   if (is_pending(replacement_.value, node_.settings().name))
-    co_return refusal_of({Errc::denied, "an in-place restore is in progress"});
+    co_return jobs::report_of({Errc::denied, "an in-place restore is in progress"});
   // The members stop once the replacement is ordered, so no job may remove the staged data while that happens.
-  if (removes_staged_data(order.text("job")) && loop_.now() < ordering_until_)
-    co_return refusal_of({Errc::denied, "an in-place restore is in progress"});
-  if (order.text("job") == "replace") {
+  if (removes_staged_data(jobs::name_of_order(json)) && loop_.now() < ordering_until_)
+    co_return jobs::report_of({Errc::denied, "an in-place restore is in progress"});
+  if (const auto* replace = std::get_if<jobs::Replace>(&*order)) {
     const auto conflicts = [](const auto& entry) {
       return !entry.second.job->done() && removes_staged_data(entry.second.job->kind);
     };
     if (std::ranges::any_of(asked_, conflicts))
-      co_return refusal_of({Errc::denied, "another command is removing the restored data; nothing was changed"});
+      co_return jobs::report_of({Errc::denied, "another command is removing the restored data; nothing was changed"});
     const BootTime earlier = std::exchange(ordering_until_, loop_.after(kOrderAppears));
-    const auto ordered = co_await order_replacement(node_, local_.settings().layout, std::move(order), replacement_);
+    const auto ordered = co_await order_replacement(node_, local_.settings().layout, *replace, replacement_);
     if (!ordered && ordered.error().code == Errc::denied) ordering_until_ = earlier;
-    if (!ordered) co_return refusal_of(ordered.error());
-    co_return JsonValue().set("result", true);
+    if (!ordered) co_return jobs::report_of(ordered.error());
+    co_return jobs::Report{.result = JsonValue(true)};
   }
   if (std::ranges::count_if(asked_, [](const auto& entry) { return !entry.second.job->done(); }) >= kMostJobs)
-    co_return refusal_of({Errc::denied, "too many backup jobs are in progress"});
-  auto job = jobs_.start(order, plan_ ? json_of(*plan_) : JsonValue());
-  if (!job) co_return refusal_of(job.error());
+    co_return jobs::report_of({Errc::denied, "too many backup jobs are in progress"});
+  jobs::Request request = std::visit([this](const auto& one) { return jobs_.request(one, plan_); }, *order);
+  request.member.caller_authenticated = authenticated;
+  auto job = jobs_.start(request);
+  if (!job) co_return jobs::report_of(job.error());
   const std::string id = unguessable_job_id();
   asked_[id].job = std::move(*job);
   changed_.notify();
-  co_return JsonValue().set("id", id);
+  co_return jobs::Report{.id = id};
 }
 
 Task<net::Response> Backups::answer(const net::Request& request, const net::PeerAddress& peer) {
   if (auto refusal = rest::refuse(request, peer, node_.settings().restapi, node_.cluster()))
     co_return std::move(*refusal);
-  JsonValue report;
+  jobs::Report report;
   if (request.method == "POST") {
     auto order = wire::parse_json_value(request.body);
     if (!order) co_return rest::json_response(R"({"message": "the order is not JSON"})", 400);
-    log::info("rest", "{}, requested from {}", backup_job_summary(order->text("job")), peer.ip);
+    log::info("rest", "{}, requested from {}", backup_job_summary(jobs::name_of_order(*order)), peer.ip);
     // refuse() has verified what the settings require.
     const conf::RestapiSettings& rest = node_.settings().restapi;
-    order->set("authenticated",
-               !rest.username.empty() || (peer.tls && rest.verify_client != conf::RestapiSettings::VerifyClient::none));
-    report = co_await begin(std::move(*order));
+    const bool authenticated =
+        !rest.username.empty() || (peer.tls && rest.verify_client != conf::RestapiSettings::VerifyClient::none);
+    report = co_await begin(std::move(*order), authenticated);
   } else {
     const auto found = asked_.find(request.target.substr(request.target.rfind('/') + 1));
     if (found == asked_.end()) co_return rest::json_response(R"({"message": "this agent does not know the job"})", 404);
@@ -326,12 +328,12 @@ Task<net::Response> Backups::answer(const net::Request& request, const net::Peer
     report = co_await job->report(loop_.after(kListen));
     if (job->done()) changed_.notify();
   }
-  co_return rest::json_response(wire::format_json_value(report, JsonStyle::compact));
+  co_return rest::json_response(wire::format_json_value(wire::encode(report), JsonStyle::compact));
 }
 
 JsonValue Backups::standing() const {
   if (!plan_ || !plan_->enabled) return {};
-  JsonValue out = node_.believes_leader() ? leading_.figures : JsonValue();
+  JsonValue out = node_.believes_leader() ? wire::encode(leading_.figures) : JsonValue();
   if (!settling_.problem.empty()) return out.set("problem", "could not set up WAL archiving: " + settling_.problem);
   if (!overrides_.undo.problem.empty())
     return out.set("problem", "could not undo ALTER SYSTEM for the archive settings: " + overrides_.undo.problem);
@@ -346,13 +348,13 @@ JsonValue Backups::standing() const {
     return out.set("problem", "could not record the current stanza in the repository: " + leading_.record.problem);
   if (!leading_.backup.problem.empty())
     return out.set("problem", "the scheduled backup failed: " + leading_.backup.problem);
-  if (const std::string missing = out.text("missing"); !missing.empty())
+  if (leading_.figures && leading_.figures->missing)
     return out.set(
         "problem",
         fmt::format(
             "{} is not in the archive, so nothing after it can be restored before the next backup: pgdba backup",
-            missing));
-  if (!out["drill"].boolean("ok", true))
+            *leading_.figures->missing));
+  if (leading_.figures && leading_.figures->drill && !leading_.figures->drill->ok)
     return out.set("problem", "the last restore test failed: run pgdba backup --full, then pgdba backup drill");
   return out;
 }

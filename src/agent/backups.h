@@ -13,6 +13,7 @@
 
 #include "agent/backup_jobs.h"
 #include "net/http_server.h"
+#include "wire/backup_jobs.h"
 #include "wire/backup_plan.h"
 
 namespace pgdba::agent {
@@ -43,15 +44,15 @@ class Backups {
     std::string problem;  // of its last run
   };
   // Starts it when its time has come. Returns its result once, after it has succeeded.
-  Task<std::optional<wire::JsonValue>> tend(Duty& duty, const char* kind, bool wanted, Duration retry,
-                                            wire::JsonValue order = wire::JsonValue());
+  template <class Order>
+  Task<std::optional<typename Order::Reply>> tend(Duty& duty, Order order, bool wanted, Duration retry);
   Task<void> lead();
   Task<void> watch_archiver();
   Task<void> measure_wal_disk(bool wanted);
   Task<void> undo_archive_overrides();
   Task<void> note_behind();
   void review_asked();
-  Task<wire::JsonValue> begin(wire::JsonValue order);
+  Task<wire::jobs::Report> begin(wire::JsonValue json, bool authenticated);
 
   net::Loop& loop_;
   rest::Node& node_;
@@ -65,7 +66,7 @@ class Backups {
   Duty settling_, serving_;
   struct Leading {
     Duty record, survey, backup;
-    wire::JsonValue figures;  // of the last survey that succeeded
+    std::optional<wire::jobs::BackupFigures> figures;  // of the last survey that succeeded
   } leading_;
   struct Queue {
     std::string next_wal;  // the oldest file that waits for the archiver

@@ -106,10 +106,10 @@ bool is_pending(const std::string& order, const std::string& member) {
   return !order.empty() && names_in(order_in(order)["pending"]).contains(member);
 }
 
-Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout, JsonValue wanted,
+Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout, wire::jobs::Replace wanted,
                                      dcs::KeyValue before) {
   const model::ClusterView* cluster = node.cluster();
-  const std::string id = wanted.text("id");
+  const std::string& id = wanted.id;
   if (id.find('/') != std::string::npos || !os::target_exists(pg::staged_data(layout, id)))
     co_return fail(Errc::denied, "the restored data no longer exists on this member");
   if (cluster == nullptr || !cluster->config) co_return fail(Errc::unavailable, "there is no configuration in etcd");
@@ -119,9 +119,9 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
     co_return fail(Errc::denied, "this member cannot be promoted, so it cannot start the restored cluster");
   if (node.status().pause)
     co_return fail(Errc::denied, "the cluster is paused, so its agents would not stop PostgreSQL");
-  auto config = wire::patch_config(cluster->config_json, wire::format_json_value(wanted["patch"], JsonStyle::compact));
+  auto config = wire::patch_config(cluster->config_json, wire::format_json_value(wanted.patch, JsonStyle::compact));
   if (!config) co_return std::unexpected(config.error());
-  std::set<std::string> pending = names_in(wanted["members"]);
+  std::set<std::string> pending(wanted.members.begin(), wanted.members.end());
   pending.merge(
       names_in(order_in(before.value)["pending"]));  // a member that missed the last restore has even older data
   pending.insert(node.settings().name);

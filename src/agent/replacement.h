@@ -17,7 +17,7 @@
 #include "dcs/store.h"
 #include "net/loop.h"
 #include "pg/layout.h"
-#include "wire/json_value.h"
+#include "wire/backup_jobs.h"
 
 namespace pgdba::agent {
 
@@ -25,8 +25,8 @@ inline constexpr std::string_view kReplacementKey = "pgdba/restore";
 
 bool is_pending(const std::string& order, const std::string& member);
 
-// On the source. `wanted`: {"id", "members", "patch" of the configuration}; `before`: the key as it is.
-Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout, wire::JsonValue wanted,
+// On the source. `before`: the key as it is.
+Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout, wire::jobs::Replace wanted,
                                      dcs::KeyValue before);
 
 struct Replacing {

@@ -13,8 +13,6 @@ namespace pgdba::backup {
 
 namespace {
 
-using wire::JsonValue;
-
 struct StanzaContent {
   Stanza stanza;
   Archive archive;
@@ -116,18 +114,6 @@ Result<StanzaContent> find_stanza(Runner& runner, Repository repository, const s
   return content;
 }
 
-JsonValue::List items_of(const JsonValue& json) {
-  return json.as_list() != nullptr ? *json.as_list() : JsonValue::List();
-}
-std::vector<std::string> texts_of(const JsonValue& json) {
-  std::vector<std::string> out;
-  for (const JsonValue& item : items_of(json)) out.push_back(item.as_text() != nullptr ? *item.as_text() : "");
-  return out;
-}
-WallTime time_in(const JsonValue& json, const char* name) {
-  return parse_utc(json.text(name)).value_or(WallTime{});
-}
-
 }  // namespace
 
 std::string archive_directory(const Stanza& stanza) {
@@ -204,53 +190,53 @@ WalRoute Catalog::route(const Backup& backup) const {
   return route_from(backup, archive, forks, stanza.backups);
 }
 
-JsonValue json_of(const Catalog& catalog) {
-  JsonValue restorable = JsonValue::list(), backups = JsonValue::list(), out;
+wire::jobs::Listing listing_of(const Catalog& catalog) {
+  wire::jobs::Listing out;
+  out.stanza = catalog.stanza.name;
+  out.postgres = catalog.stanza.postgres;
+  out.stored_bytes = catalog.stored;
+  out.timeline = catalog.archive.timeline;
+  out.other_stanzas = catalog.earlier;
+  if (!catalog.selection.empty()) out.selection = catalog.selection;
   for (const Span& span : catalog.spans) {
-    JsonValue item;
-    item.set("from", format_utc(span.from))
-        .set("to", format_utc(span.to))
-        .set("backups", JsonValue::List(span.backups.begin(), span.backups.end()));
-    restorable.add(item.set("missing", span.missing.empty() ? JsonValue() : JsonValue(span.missing)));
+    out.restorable.push_back({span.from, span.to, span.backups, {}});
+    if (!span.missing.empty()) out.restorable.back().missing.value = span.missing;
   }
   for (const Backup& backup : catalog.stanza.backups) {
-    JsonValue item;
-    item.set("label", backup.label)
-        .set("type", backup.type)
-        .set("start", format_utc(backup.start))
-        .set("stop", format_utc(backup.stop));
-    item.set("lsn", format_lsn(Lsn{backup.lsn_stop})).set("abandoned", backup.abandoned);
-    backups.add(item.set("bytes", backup.size).set("stored_bytes", backup.stored).set("damaged", backup.damaged));
+    out.backups.push_back({.label = backup.label,
+                           .type = backup.type,
+                           .start = backup.start,
+                           .stop = backup.stop,
+                           .lsn = Lsn{backup.lsn_stop},
+                           .abandoned = backup.abandoned,
+                           .bytes = backup.size,
+                           .stored_bytes = backup.stored,
+                           .damaged = backup.damaged});
   }
-  out.set("stanza", catalog.stanza.name).set("postgres", catalog.stanza.postgres).set("stored_bytes", catalog.stored);
-  out.set("timeline", int64_t{catalog.archive.timeline});
-  out.set("other_stanzas", JsonValue::List(catalog.earlier.begin(), catalog.earlier.end()));
-  if (!catalog.selection.empty()) out.set("selection", catalog.selection);
-  return out.set("restorable", std::move(restorable)).set("backups", std::move(backups));
+  return out;
 }
 
-Catalog catalog_of(const JsonValue& json) {
+Catalog catalog_of(const wire::jobs::Listing& listing) {
   Catalog out;
-  out.stanza.name = json.text("stanza");
-  out.stanza.postgres = json.text("postgres");
-  out.stored = static_cast<uint64_t>(json.integer("stored_bytes"));
-  for (const JsonValue& item : items_of(json["restorable"])) {
-    out.spans.push_back({time_in(item, "from"), time_in(item, "to"), texts_of(item["backups"]), item.text("missing")});
-  }
-  out.archive.timeline = static_cast<uint32_t>(json.integer("timeline"));
-  out.selection = json.text("selection");
-  out.earlier = texts_of(json["other_stanzas"]);
-  for (const JsonValue& item : items_of(json["backups"])) {
+  out.stanza.name = listing.stanza;
+  out.stanza.postgres = listing.postgres;
+  out.stored = listing.stored_bytes;
+  out.archive.timeline = listing.timeline;
+  out.earlier = listing.other_stanzas;
+  out.selection = listing.selection.value_or("");
+  for (const wire::jobs::ListedSpan& span : listing.restorable)
+    out.spans.push_back({span.from, span.to, span.backups, span.missing.value.value_or("")});
+  for (const wire::jobs::ListedBackup& listed : listing.backups) {
     Backup& backup = out.stanza.backups.emplace_back();
-    backup.label = item.text("label");
-    backup.type = item.text("type");
-    backup.start = time_in(item, "start");
-    backup.stop = time_in(item, "stop");
-    backup.lsn_stop = parse_lsn(item.text("lsn")).value_or(Lsn{}).bytes;
-    backup.size = static_cast<uint64_t>(item.integer("bytes"));
-    backup.stored = static_cast<uint64_t>(item.integer("stored_bytes"));
-    backup.damaged = item.boolean("damaged");
-    backup.abandoned = item.boolean("abandoned");
+    backup.label = listed.label;
+    backup.type = listed.type;
+    backup.start = listed.start;
+    backup.stop = listed.stop;
+    backup.lsn_stop = listed.lsn.bytes;
+    backup.size = listed.bytes;
+    backup.stored = listed.stored_bytes;
+    backup.damaged = listed.damaged;
+    backup.abandoned = listed.abandoned;
   }
   return out;
 }

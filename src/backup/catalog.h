@@ -17,7 +17,7 @@ struct Catalog {
   std::optional<WallTime> newest_wal;
   uint64_t stored = 0;                 // backups and WAL
   std::vector<std::string> earlier{};  // other stanzas of a cluster of this name, as a restore in place leaves them
-  // json_of() passes on only archive.timeline of these.
+  // listing_of() passes on only archive.timeline of these.
   Archive archive{};
   std::vector<Fork> forks{};
   std::vector<HistoryGap> history_gaps{};
@@ -36,7 +36,7 @@ Result<std::vector<std::string>> list_repository(Runner& runner, Repository repo
 // denied with the way to go if WAL-G has written there.
 Result<void> check_not_wal_g(Runner& runner, const Repository& repository);
 
-wire::JsonValue json_of(const Catalog& catalog);
-Catalog catalog_of(const wire::JsonValue& json);
+wire::jobs::Listing listing_of(const Catalog& catalog);
+Catalog catalog_of(const wire::jobs::Listing& listing);
 
 }  // namespace pgdba::backup

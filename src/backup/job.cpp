@@ -6,7 +6,6 @@
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
-#include <map>
 
 #include "backup/key_access.h"
 #include "backup/main.h"
@@ -26,21 +25,21 @@ void print_line(const wire::JsonValue& line) {
   (void)std::fflush(stdout);
 }
 
-Answer catalog_job(Job& job) {
-  auto repository = job.repository();
-  if (!repository) return std::unexpected(repository.error());
-  const auto timeline = static_cast<uint32_t>(job.order.integer("timeline"));
-  return ask_catalog(job.runner, *repository, {}, timeline).transform([](const Catalog& found) {
-    return json_of(found);
-  });
+pg::Login login_of(const jobs::Login& login) {
+  return {login.user, login.password, login.options};
 }
 
-Answer keys_job(Job& job) {
+Result<jobs::Listing> catalog_job(Job& job, const jobs::ListBackups& order) {
+  auto repository = job.repository(order);
+  if (!repository) return std::unexpected(repository.error());
+  return ask_catalog(job.runner, *repository, {}, order.timeline.value_or(0)).transform(listing_of);
+}
+
+Result<Keys> keys_job(Job& job, const jobs::ReadKeys& order) {
   const auto repository = job.repository();
   if (!repository) return std::unexpected(repository.error());
-  return keys_for_caller(*repository, job.order, job.login("superuser").password).transform([](const Keys& keys) {
-    return json_of(keys);
-  });
+  if (job.member.caller_authenticated) return repository->keys;
+  return keys_for_caller(*repository, order.proofs.value_or(std::vector<std::string>()), job.superuser.password);
 }
 
 // A killed job leaves its directory behind, which may contain a whole database.
@@ -52,59 +51,48 @@ void remove_orphans(const pg::Layout& layout) {
   }
 }
 
-Answer carry_out(const JobTable& jobs, const wire::JsonValue& given) {
-  const auto found = jobs.find(given["order"].text("job"));
-  if (found == jobs.end())
-    return fail(Errc::denied,
-                fmt::format("this version of pgdba does not support job '{}'", given["order"].text("job")));
-  net::Loop loop;
-  Job job(loop, given);
-  remove_orphans(job.layout);
-  return found->second(job);
-}
-
 }  // namespace
 
-Job::Job(net::Loop& loop, const wire::JsonValue& given)
-    : order(given["order"]),
-      member(given["member"]),
-      layout{member.text("data_dir"), member.text("state_dir"), member.text("run_dir")},
+Job::Job(net::Loop& loop, jobs::Member given)
+    : member(std::move(given)),
+      superuser(login_of(member.superuser)),
+      replication(login_of(member.replication)),
+      rewind(login_of(member.rewind)),
+      layout{member.data_dir, member.state_dir, member.run_dir},
       runner(loop, os::current_identity()),
       scratch(layout.in_state(fmt::format("backup.job.{}", ::getpid()))) {
-  runner.set_postgres_major(static_cast<int>(member.integer("postgres")));
-}
-
-pg::Login Job::login(const char* role) const {
-  pg::Login out{member[role].text("user"), Secret(member[role].text("password")), {}};
-  if (const auto* options = member[role]["options"].as_object()) {
-    for (const auto& option : *options) out.options[option.first] = member[role]["options"].text(option.first);
-  }
-  return out;
+  runner.set_postgres_major(member.postgres);
+  remove_orphans(layout);
 }
 
 pg::HostPort Job::socket() const {
-  return {member.text("socket"), static_cast<uint16_t>(member.integer("port"))};
+  return {member.socket, member.port};
 }
 
 Result<net::Rows> Job::ask(const pg::HostPort& server, std::string sql, Duration timeout) {
-  net::PgTarget target = pg::target_for(server, login("superuser"), "postgres", "pgdba_backup");
+  net::PgTarget target = pg::target_for(server, superuser, "postgres", "pgdba_backup");
   if (server == socket()) target.sslmode = "disable";
   return runner.ask(std::move(target), std::move(sql), timeout);
 }
 
 Result<Repository> Job::repository() {
-  const bool own = order["plan"].is_null();
-  const auto plan = wire::parse_backup_plan(own ? member["plan"] : order["plan"]);
-  if (!plan) return fail(Errc::denied, "backups are not configured for this cluster");
-  // The cluster's keys are never used for a repository that the caller names.
-  if (!own && order["keys"].is_null())
-    return fail(Errc::denied, "a request that specifies a repository must include its keys");
-  auto keys = own ? find_keys(*this, plan->keys) : keys_of(order["keys"]);
+  if (!member.plan) return fail(Errc::denied, "backups are not configured for this cluster");
+  auto keys = find_keys(*this, member.plan->keys);
   if (!keys) return std::unexpected(keys.error());
-  Repository out{*plan, std::move(*keys), own ? work() : scratch.path};
-  if (auto written = own ? keep_repository(out) : write_settings(out); !written)
-    return std::unexpected(written.error());
-  return out;
+  const Repository out{*member.plan, std::move(*keys), work()};
+  return keep_repository(out).transform([&] { return out; });
+}
+
+Result<Repository> Job::repository(const jobs::NamedRepository& named) {
+  const Repository out{named.plan, named.keys, scratch.path};
+  return write_settings(out).transform([&] { return out; });
+}
+
+Result<Repository> Job::repository(const jobs::AnyRepository& any) {
+  if (!any.plan) return repository();
+  // The cluster's keys are never used for a repository that the caller names.
+  if (!any.keys) return fail(Errc::denied, "a request that specifies a repository must include its keys");
+  return repository(jobs::NamedRepository{*any.plan, *any.keys});
 }
 
 Result<os::FileLock> Job::turn(const std::string& name, Duration timeout) const {
@@ -124,7 +112,7 @@ Result<void> Job::check_room(uint64_t bytes) const {
 }
 
 Result<void> Job::check_no_own_archive() const {
-  if (member.boolean("own_archive"))
+  if (member.own_archive)
     return fail(
         Errc::denied,
         "its local configuration file sets archive_command; move the setting to `pgdba cluster config`, and reload");
@@ -135,47 +123,31 @@ Result<void> Job::check_no_own_archive() const {
 }
 
 void say(const std::string& line) {
-  print_line(wire::JsonValue().set("say", line));
+  print_line(wire::encode(jobs::ProgressLine{line}));
 }
 
 int job_main() {
-  static const JobTable kJobs = {{"examine", examine_job},
-                                 {"mark", mark_job},
-                                 {"create", create_job},
-                                 {"settle", settle_job},
-                                 {"keys", keys_job},
-                                 {"catalog", catalog_job},
-                                 {"backup", backup_job},
-                                 {"serve", serve_job},
-                                 {"flush", flush_job},
-                                 {"survey", survey_job},
-                                 {"drill", drill_job},
-                                 {"drilled", drilled_job},
-                                 {"clone", clone_job},
-                                 {"movable", movable_job},
-                                 {"stage", stage_job},
-                                 {"discard", discard_job},
-                                 {"password_digest", password_digest_job},
-                                 {"origin", origin_job},
-                                 {"clone_origin", clone_origin_job},
-                                 {"uri_style", uri_style_job},
-                                 {"wal_disk", wal_disk_job},
-                                 {"record_stanza", record_stanza_job},
-                                 {"undo_overrides", undo_overrides_job}};
-  return run_job(kJobs);
+  return run_job([](net::Loop& loop, const jobs::Request& request) {
+    Job job(loop, request.member);
+    return dispatch(job, request.order, examine_job, uri_style_job, mark_job, create_job, settle_job, keys_job,
+                    catalog_job, backup_job, serve_job, survey_job, flush_job, record_stanza_job, undo_overrides_job,
+                    wal_disk_job, drill_job, drilled_job, clone_job, movable_job, stage_job, password_digest_job,
+                    discard_job, origin_job, clone_origin_job);
+  });
 }
 
-int run_job(const JobTable& jobs) {
+int run_job(const std::function<Answer(net::Loop&, const jobs::Request&)>& perform) {
   log::set_level(log::Level::error);
-  const char* text = std::getenv("PGDBA_BACKUP_JOB");
-  const Answer given =
-      text != nullptr ? wire::parse_json_value(text)
+  const char* text = std::getenv(jobs::kRequestVariable);
+  const Result<jobs::Request> request =
+      text != nullptr ? wire::decode_text<jobs::Request>(text)
                       : fail(Errc::denied, "this command is for internal use by the agent; see pgdba backup --help");
-  ::unsetenv("PGDBA_BACKUP_JOB");  // it holds passwords
-  const Answer answer = given ? carry_out(jobs, *given) : given;
-  wire::JsonValue last;
-  print_line(answer ? last.set("result", *answer)
-                    : last.set("error", answer.error().text).set("refused", answer.error().code == Errc::denied));
+  ::unsetenv(jobs::kRequestVariable);  // it holds passwords
+  const Answer answer = request.and_then([&](const jobs::Request& given) {
+    net::Loop loop;
+    return perform(loop, given);
+  });
+  print_line(wire::encode(answer ? jobs::Report{.result = *answer} : jobs::report_of(answer.error())));
   return answer ? 0 : 1;
 }
 

@@ -135,8 +135,8 @@ Result<Catalog> verify_archive(Job& job, const Repository& repository) {
   if (catalog && archive_missing_histories(job, repository, catalog->stanza))
     catalog = ask_catalog(job.runner, repository);
   // A timeline that a copy of the cluster has archived must not make the leader's backups look abandoned.
-  if (catalog && job.member.boolean("leads") && !catalog->stanza.backups.empty() &&
-      catalog->stanza.backups.back().abandoned && current_timeline(job.layout) < catalog->archive.timeline)
+  if (catalog && job.member.leads && !catalog->stanza.backups.empty() && catalog->stanza.backups.back().abandoned &&
+      current_timeline(job.layout) < catalog->archive.timeline)
     catalog = ask_catalog(job.runner, repository, {}, current_timeline(job.layout));
   if (!catalog || catalog->spans.empty() || !catalog->spans.back().missing.empty()) return catalog;
   const Backup* newest = newest_usable(catalog->stanza.backups);
@@ -147,14 +147,13 @@ Result<Catalog> verify_archive(Job& job, const Repository& repository) {
   return catalog;
 }
 
-Answer record_stanza_job(Job& job) {
+Result<void> record_stanza_job(Job& job, const jobs::RecordStanza& /*order*/) {
   const auto turn = job.turn("stanza update", kQuestion);
   if (!turn) return std::unexpected(turn.error());
-  return answer_of(
-      job.repository().and_then([&](const Repository& own) { return record_current_stanza(job.runner, own); }));
+  return job.repository().and_then([&](const Repository& own) { return record_current_stanza(job.runner, own); });
 }
 
-Answer flush_job(Job& job) {
+Result<jobs::Flushed> flush_job(Job& job, const jobs::Flush& /*order*/) {
   const auto repository = job.repository();
   if (!repository) return std::unexpected(repository.error());
   // A commit after the recovery target, by which a recovery to a time detects that it has arrived.
@@ -167,26 +166,26 @@ Answer flush_job(Job& job) {
   if (auto archived = wait_until_archived(job, *repository, segment); !archived)
     return fail(Errc::unavailable, archived.error().text);
   wait_for_earlier_timelines(job, *repository, segment);
-  return wire::JsonValue().set("xid", commit->integer(0, "xid"));
+  return jobs::Flushed{commit->integer(0, "xid").value_or(0)};
 }
 
-Answer undo_overrides_job(Job& job) {
+Result<jobs::UndoneOverrides> undo_overrides_job(Job& job, const jobs::UndoOverrides& order) {
   const std::vector<std::string> names = pg::archive_overrides(job.layout);
   struct stat file{};
-  if (names.empty() || ::stat(job.layout.auto_conf().c_str(), &file) != 0) return wire::JsonValue::object();
-  const int64_t since = std::min<int64_t>(file.st_mtime, job.order.integer("since", file.st_mtime)) - 1;
+  if (names.empty() || ::stat(job.layout.auto_conf().c_str(), &file) != 0) return {};
+  const int64_t since = std::min<int64_t>(file.st_mtime, order.since.value_or(file.st_mtime)) - 1;
   // SQL cannot lose a concurrent ALTER SYSTEM. The file is edited only if that fails, as with allow_alter_system=off.
   for (const std::string& name : names) (void)job.ask(job.socket(), "ALTER SYSTEM RESET " + name, 5s);
   if (auto removed = pg::remove_archive_overrides(job.layout); !removed) return std::unexpected(removed.error());
   reload_postgres(job.layout);
-  if (job.member.boolean("leads")) {
-    wait_for_archive_command(job, job.member["plan"].text("stanza"));
+  if (job.member.leads) {
+    wait_for_archive_command(job, job.member.stanza());
     std::this_thread::sleep_for(500ms);  // for a command that is still running
     // pgBackRest accepts a segment that it already has. The reload wakes the archiver.
     if (!pg::requeue_segments(job.layout, current_timeline(job.layout), wire::at_epoch_second(since)).empty())
       reload_postgres(job.layout);
   }
-  return wire::JsonValue().set("settings", join(names, ", "));
+  return jobs::UndoneOverrides{names};
 }
 
 }  // namespace pgdba::backup

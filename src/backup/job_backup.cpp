@@ -45,7 +45,7 @@ Result<Arguments> certify(const Job& job, const Keys& keys, const std::string& n
 }
 
 Result<void> write_passfile(const Job& job, const Repository& repository) {
-  const std::string line = pg::passfile_line({"any", 1}, job.login("superuser"));
+  const std::string line = pg::passfile_line({"any", 1}, job.superuser);
   // For every host and port, since pgBackRest connects to a replica's socket as well.
   return os::write_atomic(repository.passfile(),
                           line.empty() ? "" : "*:*" + line.substr(line.find(':', line.find(':') + 1)));
@@ -54,7 +54,7 @@ Result<void> write_passfile(const Job& job, const Repository& repository) {
 Arguments server_options(const Job& job, int number, std::string_view data_dir, const pg::HostPort& socket) {
   return {fmt::format("--pg{}-path={}", number, data_dir), fmt::format("--pg{}-socket-path={}", number, socket.host),
           fmt::format("--pg{}-port={}", number, socket.port),
-          fmt::format("--pg{}-user={}", number, job.login("superuser").user)};
+          fmt::format("--pg{}-user={}", number, job.superuser.user)};
 }
 
 Result<Arguments> replica_options(Job& job, const Repository& repository, const std::string& conn_url) {
@@ -87,8 +87,8 @@ Result<Arguments> replica_options(Job& job, const Repository& repository, const 
 // The last backup of one run, and the first damaged one.
 struct BackupRun {
   Catalog catalog;
-  std::string source;      // the member that was read; empty until a backup is complete
-  wire::JsonValue damage;  // {"label", "member"}, or null
+  std::string source;  // the member that was read; empty until a backup is complete
+  std::optional<jobs::Damage> damage;
 
   [[nodiscard]] bool newest_damaged() const {
     return !catalog.stanza.backups.empty() && catalog.stanza.backups.back().damaged;
@@ -116,24 +116,24 @@ Result<void> copy_from(Job& job, const Repository& repository, const std::string
   if (!run.newest_damaged()) return {};
   const std::string& label = run.catalog.stanza.backups.back().label;
   say(fmt::format("{} is damaged: {} has pages with invalid checksums", label, member));
-  if (run.damage.is_null()) run.damage.set("label", label).set("member", member);
+  if (!run.damage) run.damage = jobs::Damage{label, member};
   return {};
 }
 
 // Reads one member after the other until a backup is undamaged. The leader is the last.
 Result<void> copy_database(Job& job, const Repository& repository, bool full, BackupRun& run) {
   const std::string type = full ? "--type=full" : "--type=incr";
-  for (const wire::JsonValue& other : *job.member["others"].as_list()) {
-    auto options = replica_options(job, repository, other.text("conn_url"));
+  for (const jobs::OtherMember& other : job.member.others) {
+    auto options = replica_options(job, repository, other.conn_url);
     if (options) options->push_back(type);
-    const auto done = options.and_then(
-        [&](const Arguments& given) { return copy_from(job, repository, other.text("name"), given, run); });
+    const auto done =
+        options.and_then([&](const Arguments& given) { return copy_from(job, repository, other.name, given, run); });
     if (done && !run.newest_damaged()) return {};
     if (done) continue;
-    say(fmt::format("could not back up from {}: {}", other.text("name"), done.error().text));
+    say(fmt::format("could not back up from {}: {}", other.name, done.error().text));
     if (options) break;
   }
-  return copy_from(job, repository, job.member.text("name"), {type}, run);
+  return copy_from(job, repository, job.member.name, {type}, run);
 }
 
 Result<void> expire_backups(Job& job, const Repository& repository, const Catalog& catalog) {
@@ -145,23 +145,30 @@ Result<void> expire_backups(Job& job, const Repository& repository, const Catalo
   return fail(Errc::invalid, "the backup is complete, but older backups could not be expired: " + done.error().text);
 }
 
+// The content of damage_file().
+struct DamageNote {
+  std::string newest, source;  // the last backup of the run, and the member that was read for it
+  jobs::Damage damage;
+};
+BOOST_DESCRIBE_STRUCT(DamageNote, (), (newest, source, damage))
+
 std::string damage_file(const Job& job, const std::string& stanza) {
   return job.work() + "/damage." + stanza;
 }
 
 // The damage that the latest run found, as in BackupRun. Only the member that ran it knows which member was read.
-wire::JsonValue latest_damage(const Job& job, const Stanza& stanza) {
+std::optional<jobs::Damage> latest_damage(const Job& job, const Stanza& stanza) {
   if (stanza.backups.empty()) return {};
   const Backup& newest = stanza.backups.back();
-  const auto noted = os::read_file(damage_file(job, stanza.name)).and_then(wire::parse_json_value);
-  const bool current = noted && noted->text("newest") == newest.label;
-  if (!newest.damaged) return current ? (*noted)["damage"] : wire::JsonValue();
-  return wire::JsonValue().set("label", newest.label).set("member", current ? noted->text("source") : "");
+  const auto noted = os::read_file(damage_file(job, stanza.name)).and_then(wire::decode_text<DamageNote>);
+  const bool current = noted && noted->newest == newest.label;
+  if (!newest.damaged) return current ? std::optional(noted->damage) : std::nullopt;
+  return jobs::Damage{newest.label, current ? noted->source : ""};
 }
 
 }  // namespace
 
-Answer backup_job(Job& job) {
+Result<jobs::BackupTaken> backup_job(Job& job, const jobs::TakeBackup& order) {
   const auto turn = job.turn("backup", kLongWork);
   if (!turn) return std::unexpected(turn.error());
   auto repository = job.repository();
@@ -169,32 +176,31 @@ Answer backup_job(Job& job) {
   auto before = ask_catalog(job.runner, *repository);
   if (!before) return std::unexpected(before.error());
   if (auto written = write_passfile(job, *repository); !written) return std::unexpected(written.error());
-  const Answer recorded = record_stanza_job(job);
+  const auto recorded = record_stanza_job(job, {});
   wait_for_archive_command(job, repository->plan.stanza);
   const auto recent = [now = job.runner.loop().wall_now()](const Backup& b) {
     return b.type == "full" && now - b.start < kFullEach;
   };
-  const bool full = job.order.boolean("full") || std::ranges::none_of(before->stanza.backups, recent);
+  const bool full = order.full || std::ranges::none_of(before->stanza.backups, recent);
   BackupRun run{std::move(*before), {}, {}};
   auto done = copy_database(job, *repository, full, run);
-  if (done && !run.damage.is_null()) {
-    wire::JsonValue note;
-    note.set("newest", run.catalog.stanza.backups.back().label).set("source", run.source).set("damage", run.damage);
-    done = os::write_atomic(damage_file(job, repository->plan.stanza), wire::format_json_value(note));
+  if (done && run.damage) {
+    const DamageNote note{run.catalog.stanza.backups.back().label, run.source, *run.damage};
+    done = os::write_atomic(damage_file(job, repository->plan.stanza), wire::format_json_value(wire::encode(note)));
   }
   if (done) done = expire_backups(job, *repository, run.catalog);
   if (!done) return std::unexpected(done.error());
   if (!recorded)
     return fail(Errc::invalid, "the backup is complete, but its stanza could not be recorded as the current one: " +
                                    recorded.error().text);
-  return ask_catalog(job.runner, *repository).transform([&](const Catalog& after) -> wire::JsonValue {
-    return json_of(after).set("read_from", run.source).set("damage", run.damage);
+  return ask_catalog(job.runner, *repository).transform([&](const Catalog& after) {
+    return jobs::BackupTaken{listing_of(after), run.source, run.damage};
   });
 }
 
-Answer serve_job(Job& job) {
-  const std::string host = job.member.text("host");
-  if (is_loopback(host)) return wire::JsonValue::object();
+Result<void> serve_job(Job& job, const jobs::Serve& /*order*/) {
+  const std::string host = job.member.host;
+  if (is_loopback(host)) return {};
   auto repository = job.repository();
   if (!repository) return std::unexpected(repository.error());
   if (auto written = write_passfile(job, *repository); !written) return std::unexpected(written.error());
@@ -209,21 +215,23 @@ Answer serve_job(Job& job) {
   return fail(Errc::unavailable, ended ? "pgbackrest server was terminated" : ended.error().text);
 }
 
-Answer survey_job(Job& job) {
+Result<jobs::BackupFigures> survey_job(Job& job, const jobs::Survey& /*order*/) {
   auto catalog =
       job.repository().and_then([&](const Repository& repository) { return verify_archive(job, repository); });
   if (!catalog) return std::unexpected(catalog.error());
-  wire::JsonValue out;
-  if (const Backup* newest = newest_usable(catalog->stanza.backups))
-    out.set("newest_backup", wire::epoch_seconds(newest->stop)).set("newest_damaged", newest->damaged);
-  if (auto damage = latest_damage(job, catalog->stanza); !damage.is_null()) out.set("damage", std::move(damage));
-  if (catalog->newest_wal) out.set("newest_wal", wire::epoch_seconds(*catalog->newest_wal));
-  out.set("gaps", std::ranges::count_if(catalog->spans, [](const Span& span) { return !span.missing.empty(); }))
-      .set("bytes", catalog->stored);
-  if (!catalog->spans.empty() && !catalog->spans.back().missing.empty())
-    out.set("missing", catalog->spans.back().missing);
-  const auto drill = os::read_file(job.work() + "/drill." + catalog->stanza.name).and_then(wire::parse_json_value);
-  if (drill) out.set("drill", *drill);
+  jobs::BackupFigures out;
+  if (const Backup* newest = newest_usable(catalog->stanza.backups)) {
+    out.newest_backup = wire::epoch_seconds(newest->stop);
+    out.newest_damaged = newest->damaged;
+  }
+  out.damage = latest_damage(job, catalog->stanza);
+  out.newest_wal = catalog->newest_wal.transform(wire::epoch_seconds);
+  out.gaps = std::ranges::count_if(catalog->spans, [](const Span& span) { return !span.missing.empty(); });
+  out.bytes = catalog->stored;
+  if (!catalog->spans.empty() && !catalog->spans.back().missing.empty()) out.missing = catalog->spans.back().missing;
+  const auto drill =
+      os::read_file(job.work() + "/drill." + catalog->stanza.name).and_then(wire::decode_text<jobs::DrillRecord>);
+  if (drill) out.drill = *drill;
   return out;
 }
 

@@ -86,8 +86,7 @@ class ContentChecks {
 
  private:
   Result<std::string> run_client(std::vector<std::string> argv) {
-    argv.insert(argv.end(),
-                {"--host=" + server_.socket_dir(), "--port=5432", "--username=" + job_.login("superuser").user});
+    argv.insert(argv.end(), {"--host=" + server_.socket_dir(), "--port=5432", "--username=" + job_.superuser.user});
     // The users' event triggers must not fire for, or reject, CREATE EXTENSION amcheck.
     return job_.runner.run(std::move(argv), kLongWork, {{"PGOPTIONS", "-c session_replication_role=replica"}},
                            [this](const std::string& output) { output_ = output; });
@@ -104,11 +103,11 @@ class ContentChecks {
   std::vector<std::string> not_run_;
 };
 
-Result<void> find_latest_commit(const Job& job, PrivateServer& server) {
+Result<void> find_latest_commit(PrivateServer& server, int64_t xid) {
   const auto rows = server.ask(
       fmt::format("SELECT 1 WHERE CASE WHEN {0} < txid_snapshot_xmax(txid_current_snapshot()) THEN txid_status({0}) = "
                   "'committed' END",
-                  job.order.integer("xid")));
+                  xid));
   if (!rows)
     return fail(Errc::denied, "could not look for the latest commit in the restored data: " + rows.error().text);
   if (rows->empty())
@@ -117,9 +116,8 @@ Result<void> find_latest_commit(const Job& job, PrivateServer& server) {
   return {};
 }
 
-Result<void> look_inside(Job& job, const std::string& data) {
-  PrivateServer server(job.runner, job.member.text("bin_dir"), data, job.layout.in_run("d"),
-                       job.login("superuser").user);
+Result<void> look_inside(Job& job, const std::string& data, int64_t xid) {
+  PrivateServer server(job.runner, job.member.bin_dir, data, job.layout.in_run("d"), job.superuser.user);
   if (const auto live = job.ask(job.socket(), "SHOW shared_preload_libraries", 5s))
     server.also_preload(std::string(live->text(0, 0).value_or("")));
   if (auto started = server.start(kLongWork); !started) {
@@ -135,7 +133,7 @@ Result<void> look_inside(Job& job, const std::string& data) {
   if (!server.preload_error().empty()) say("shared_preload_libraries are not loaded: " + server.preload_error());
   say("the restored server started and replayed the archived WAL");
   if (auto done = remove_dropped_tablespaces(server, data); !done) return std::unexpected(done.error());
-  if (auto found = find_latest_commit(job, server); !found) return found;
+  if (auto found = find_latest_commit(server, xid); !found) return found;
   ContentChecks checks(job, server);
   auto good = checks.read_tables();
   if (good) good = checks.check_indexes();
@@ -146,7 +144,7 @@ Result<void> look_inside(Job& job, const std::string& data) {
 
 }  // namespace
 
-Answer drill_job(Job& job) {
+Result<jobs::DrillPassed> drill_job(Job& job, const jobs::Drill& order) {
   const auto turn = job.turn("drill", 1s);
   if (!turn) return std::unexpected(turn.error());
   auto repository = job.repository();
@@ -162,27 +160,25 @@ Answer drill_job(Job& job) {
   const auto today = job.ask(job.socket(), "SELECT sum(pg_database_size(oid))::bigint AS bytes FROM pg_database");
   const auto grown = static_cast<uint64_t>(today ? today->integer(0, "bytes").value_or(0) : 0);
   if (auto room = job.check_room(std::max(newest.size, grown)); !room) return std::unexpected(room.error());
-  const RestoreOrder order{newest.label, {}, job.scratch.path + "/data"};
-  if (auto done = restore_files(job.runner, *repository, order, say_percent(say, "restored")); !done) {
+  const RestoreOrder restore{newest.label, {}, job.scratch.path + "/data"};
+  if (auto done = restore_files(job.runner, *repository, restore, say_percent(say, "restored")); !done) {
     if (contains_any(done.error().text, {kNoSpace}))
       return fail(Errc::denied, "could not run the test on this member: " + done.error().text);
     return drill_failed("could not restore the backup", done.error());
   }
-  say(fmt::format("{} is restored on {}", newest.label, job.member.text("name")));
+  say(fmt::format("{} is restored on {}", newest.label, job.member.name));
   // PostgreSQL's own search for the latest timeline ends at a number that was reserved but not used.
-  if (const auto stop = prepare_recovery(job.runner, *repository, order, say); !stop)
+  if (const auto stop = prepare_recovery(job.runner, *repository, restore, say); !stop)
     return drill_failed("could not read the archived WAL", stop.error());
-  if (const auto intact = look_inside(job, order.data_dir); !intact) return std::unexpected(intact.error());
-  // The command line of 1.0.0 reads commit_verified.
-  return wire::JsonValue().set("label", newest.label).set("bytes", newest.size).set("commit_verified", true);
+  if (const auto intact = look_inside(job, restore.data_dir, order.xid); !intact)
+    return std::unexpected(intact.error());
+  return jobs::DrillPassed{newest.label, newest.size};
 }
 
-Answer drilled_job(Job& job) {
-  if (job.order["ok"].is_null()) return wire::JsonValue::object();
-  wire::JsonValue result;
-  result.set("at", wire::epoch_seconds(job.runner.loop().wall_now())).set("ok", job.order.boolean("ok"));
-  return answer_of(
-      os::write_atomic(job.work() + "/drill." + job.member["plan"].text("stanza"), wire::format_json_value(result)));
+Result<void> drilled_job(Job& job, const jobs::RecordDrill& order) {
+  if (!order.ok) return {};
+  const jobs::DrillRecord record{wire::epoch_seconds(job.runner.loop().wall_now()), *order.ok};
+  return os::write_atomic(job.work() + "/drill." + job.member.stanza(), wire::format_json_value(wire::encode(record)));
 }
 
 }  // namespace pgdba::backup

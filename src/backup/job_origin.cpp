@@ -34,8 +34,7 @@ struct RestoredLeader {
 };
 
 // As the role for pg_rewind: it may read files, and a leader that still waits for a standby lets it in.
-Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address) {
-  const std::string origin = job.order.text("history");
+Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address, const std::string& origin) {
   const std::vector<Fork> forks = parse_forks(origin);
   if (forks.empty()) return fail(Errc::invalid, "the restored timeline has no history");
   const std::string sql = fmt::format(
@@ -50,7 +49,7 @@ Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address
       "FROM substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) AS timeline, substr(pg_walfile_name('{}'), 9) AS "
       "segment",
       format_lsn(Lsn{forks.back().end + 1}));
-  const auto rows = job.runner.ask(pg::target_for(address, job.login("rewind"), "postgres", "pgdba_backup"), sql);
+  const auto rows = job.runner.ask(pg::target_for(address, job.rewind, "postgres", "pgdba_backup"), sql);
   if (!rows) return std::unexpected(rows.error());
   const auto field = [&](const char* name) { return std::string(rows->text(0, name).value_or("")); };
   if (!field("history").starts_with(origin))
@@ -76,7 +75,7 @@ std::vector<uint32_t> timelines_without_history(const RestoredLeader& leader) {
 // Replays until the replica has the new cluster's passwords and settings, which its agent needs to manage it.
 Result<void> catch_up(Job& job, const Repository& repository, const RestoredLeader& leader,
                       const std::string& data_dir) {
-  const pg::Login replication = job.login("replication");
+  const pg::Login& replication = job.replication;
   const std::string passfile = job.scratch.path + "/replication.pass";
   auto written = os::write_atomic(passfile, pg::passfile_line(leader.address, replication));
   if (written)
@@ -89,8 +88,7 @@ Result<void> catch_up(Job& job, const Repository& repository, const RestoredLead
       fmt::format(R"(f=%f; test ${{#f}} = 24 && test "${{f#????????}}" \< {} && )"
                   R"(pgbackrest --config="{}" --stanza={} --pg1-path="$PWD" archive-get %f "%p")",
                   leader.fork_segment, repository.settings_file(), repository.plan.stanza);
-  PrivateServer server(job.runner, job.member.text("bin_dir"), data_dir, job.layout.in_run("r"),
-                       job.login("superuser").user);
+  PrivateServer server(job.runner, job.member.bin_dir, data_dir, job.layout.in_run("r"), job.superuser.user);
   // A standby that cannot follow a timeline retries forever. Each segment that it obtains adds a name to pg_wal.
   std::set<std::string> seen;
   BootTime deadline = job.runner.loop().after(kCatchUpStall);
@@ -101,22 +99,22 @@ Result<void> catch_up(Job& job, const Repository& repository, const RestoredLead
     return job.runner.loop().now() >= deadline;
   };
   // The name must not be the member's: it would confirm commits (W9).
-  return server.replay({{"restore_command", before_fork},
-                        {"primary_conninfo", pg::conninfo_for(leader.address, replication, passfile,
-                                                              "pgdba_clone_" + job.member.text("name"))},
-                        {"primary_slot_name", ""},
-                        {"recovery_target_timeline", "0x" + leader.timeline},
-                        {"recovery_target_lsn", leader.target}},
-                       stalled);
+  return server.replay(
+      {{"restore_command", before_fork},
+       {"primary_conninfo", pg::conninfo_for(leader.address, replication, passfile, "pgdba_clone_" + job.member.name)},
+       {"primary_slot_name", ""},
+       {"recovery_target_timeline", "0x" + leader.timeline},
+       {"recovery_target_lsn", leader.target}},
+      stalled);
 }
 
-Result<void> clone_origin(Job& job, const pg::HostPort& address) {
-  const auto leader = ask_restored_leader(job, address);
+Result<void> clone_origin(Job& job, const pg::HostPort& address, const jobs::KeepOrigin& origin) {
+  const auto leader = ask_restored_leader(job, address, origin.history);
   if (!leader) return std::unexpected(leader.error());
-  const auto repository = job.repository();
+  const auto repository = job.repository(origin);
   if (!repository) return std::unexpected(repository.error());
   // Beside the data directory: the agent stops a server there that it has not started (G7).
-  const RestoreOrder order{job.order.text("label"), {}, job.scratch.path + "/data"};
+  const RestoreOrder order{origin.label, {}, job.scratch.path + "/data"};
   auto done = restore_files(job.runner, *repository, order, {});
   if (done && !os::list_folder(order.data_dir + "/pg_tblspc").empty())
     return fail(Errc::denied, "the backup has tablespaces");
@@ -132,22 +130,19 @@ Result<void> clone_origin(Job& job, const pg::HostPort& address) {
 
 }  // namespace
 
-Answer origin_job(Job& job) {
-  return answer_of(keep_origin(job.layout, job.order));
+Result<void> origin_job(Job& job, const jobs::KeepOrigin& order) {
+  return keep_origin(job.layout, order);
 }
 
 // One attempt: the next method is the leader, and the keys of the old repository do not stay.
-Answer clone_origin_job(Job& job) {
-  const auto address = pg::parse_conn_url(job.order.text("conn_url"));
+Result<void> clone_origin_job(Job& job, const jobs::CloneOrigin& order) {
+  const auto address = pg::parse_conn_url(order.conn_url);
   if (!address) return std::unexpected(address.error());
   const auto done = os::read_file(pg::restored_origin(job.layout))
-                        .and_then(wire::parse_json_value)
-                        .and_then([&](wire::JsonValue origin) {
-                          job.order = std::move(origin);
-                          return clone_origin(job, *address);
-                        });
+                        .and_then(wire::decode_text<jobs::KeepOrigin>)
+                        .and_then([&](const jobs::KeepOrigin& origin) { return clone_origin(job, *address, origin); });
   (void)os::remove_tree(pg::restored_origin(job.layout));
-  return answer_of(done);
+  return done;
 }
 
 }  // namespace pgdba::backup

@@ -29,11 +29,11 @@ std::string keep_service_roles(Job& job) {
 
 // Covers every password that the restored data receives. Empty if no primary can be queried.
 std::string password_digest(Job& job) {
-  return read_password_statements(job, {job.login("superuser").user, job.login("replication").user,
-                                        job.login("rewind").user, "pgdba_pooler", "pgdba_monitor"})
+  return read_password_statements(
+             job, {job.superuser.user, job.replication.user, job.rewind.user, "pgdba_pooler", "pgdba_monitor"})
       .transform([&](std::string statements) {
-        for (const char* role : {"superuser", "replication", "rewind"})
-          statements += job.login(role).password.reveal() + "\n";
+        for (const pg::Login* role : {&job.superuser, &job.replication, &job.rewind})
+          statements += role->password.reveal() + "\n";
         return net::sha256_hex(statements);
       })
       .value_or("");
@@ -41,7 +41,7 @@ std::string password_digest(Job& job) {
 
 }  // namespace
 
-Answer clone_job(Job& job) {
+Result<void> clone_job(Job& job, const jobs::CloneBackup& /*order*/) {
   auto repository = job.repository();
   if (!repository) return std::unexpected(repository.error());
   auto catalog = ask_catalog(job.runner, *repository);
@@ -57,71 +57,72 @@ Answer clone_job(Job& job) {
                  kRestoreLimits);
   if (!done) return std::unexpected(done.error());
   if (!pg::folders_elsewhere(job.layout).empty()) return fail(Errc::denied, "the backup has tablespaces");
-  return wire::JsonValue::object();
+  return {};
 }
 
-Answer movable_job(Job& job) {
+Result<void> movable_job(Job& job, const jobs::CheckMovable& order) {
   const pg::Layout& layout = job.layout;
   if (const auto elsewhere = pg::folders_elsewhere(layout); !elsewhere.empty())
     return fail(Errc::denied,
                 fmt::format("a part of its data is stored in {}, where the restored data would overwrite it",
                             join(elsewhere, ", ")));
-  if (auto good = job.check_no_own_archive(); !good) return answer_of(good);
-  if (auto good = pg::check_data_movable(layout); !good) return answer_of(good);
-  if (const std::string wanted = job.order.text("postgres"); wanted != std::to_string(job.member.integer("postgres")))
-    return fail(Errc::denied, fmt::format("the backup is from PostgreSQL {}, and this member runs {}", wanted,
-                                          job.member.integer("postgres")));
-  return answer_of(job.check_room(static_cast<uint64_t>(job.order.integer("bytes"))));
+  if (auto good = job.check_no_own_archive(); !good) return good;
+  if (auto good = pg::check_data_movable(layout); !good) return good;
+  if (order.postgres != std::to_string(job.member.postgres))
+    return fail(Errc::denied, fmt::format("the backup is from PostgreSQL {}, and this member runs {}", order.postgres,
+                                          job.member.postgres));
+  return job.check_room(order.bytes.value_or(0));
 }
 
-Answer stage_job(Job& job) {
+Result<jobs::Staged> stage_job(Job& job, const jobs::Stage& order) {
   const auto turn = job.turn("restore", 1s);
   if (!turn) return std::unexpected(turn.error());
-  auto repository = job.repository();
+  auto repository = job.repository(order);
   if (!repository) return std::unexpected(repository.error());
   if (auto removed = pg::discard_staged(job.layout); !removed) return std::unexpected(removed.error());
-  const RestoreOrder order{job.order.text("label"), recovery_target_of(job.order["moment"]), job.scratch.path + "/data",
-                           static_cast<uint32_t>(job.order.integer("timeline"))};
+  const RestoreOrder restore{order.label, order.moment, job.scratch.path + "/data", order.timeline};
   const std::string passwords = password_digest(job);  // first, so that it is not newer than the passwords below
-  const NewHome home{job.member.text("bin_dir"),
+  const NewHome home{job.member.bin_dir,
                      job.layout.in_run("r"),
-                     {job.login("superuser"), job.login("replication"), job.login("rewind")},
+                     {job.superuser, job.replication, job.rewind},
                      keep_service_roles(job) + read_password_statements(job, {}).value_or(kRevertedPasswordsQuery),
                      {},
                      job.layout.postgresql_conf()};
-  const auto restored = restore_server(job.runner, *repository, order, home, say);
+  const auto restored = restore_server(job.runner, *repository, restore, home, say);
   if (!restored) return std::unexpected(restored.error());
-  if (!os::list_folder(order.data_dir + "/pg_tblspc").empty())
+  if (!os::list_folder(restore.data_dir + "/pg_tblspc").empty())
     return fail(Errc::denied, "the backup has tablespaces, for which an in-place restore has no directories");
-  auto done = create_new_stanza(job, kRestoreStanzaRecord, order.data_dir);
+  auto done = create_new_stanza(job, order.new_stanza, kRestoreStanzaRecord, restore.data_dir);
   // A member without pg_hba in its settings goes by this file.
   if (auto rules = os::read_file(job.layout.in_data("pg_hba.base.conf")); done && rules)
-    done = os::write_atomic(order.data_dir + "/pg_hba.conf", *rules);
+    done = os::write_atomic(restore.data_dir + "/pg_hba.conf", *rules);
   const std::string id = random_word();
-  if (done) done = os::rename_durably(order.data_dir, pg::staged_data(job.layout, id));
+  if (done) done = os::rename_durably(restore.data_dir, pg::staged_data(job.layout, id));
   if (!done) return std::unexpected(done.error());
-  wire::JsonValue out;
-  if (restored->last_transaction) out.set("last_transaction", format_utc(*restored->last_transaction));
-  out.set("warnings", wire::JsonValue::List(restored->warnings.begin(), restored->warnings.end()));
-  out.set("complete", restored->complete).set("password_digest", passwords);
-  out.set("has_libraries", restored->has_libraries);
-  return out.set("id", id).set("parameters", restored->parameters).set("history", restored->history);
+  return jobs::Staged{.id = id,
+                      .last_transaction = restored->last_transaction,
+                      .warnings = restored->warnings,
+                      .complete = restored->complete,
+                      .has_libraries = restored->has_libraries,
+                      .password_digest = passwords,
+                      .parameters = restored->parameters,
+                      .history = restored->history};
 }
 
-Answer password_digest_job(Job& job) {
-  return wire::JsonValue().set("password_digest", password_digest(job));
+Result<jobs::PasswordDigest> password_digest_job(Job& job, const jobs::DigestPasswords& /*order*/) {
+  return jobs::PasswordDigest{password_digest(job)};
 }
 
-Answer discard_job(Job& job) {
+Result<void> discard_job(Job& job, const jobs::Discard& order) {
   const auto turn = job.turn("restore", 10s);
   if (!turn) return std::unexpected(turn.error());
   // The data goes first, so that an interruption never leaves it without its stanza.
   auto done = pg::discard_staged(job.layout);
-  if (!done) return answer_of(done);
+  if (!done) return done;
   if (const auto removed = remove_unused_stanza(job, kRestoreStanzaRecord); !removed) say(removed.error().text);
   done = os::remove_tree(pg::restored_origin(job.layout));
-  if (done && job.order.boolean("kept")) done = os::remove_tree(pg::kept_data(job.layout));
-  return answer_of(done);
+  if (done && order.kept.value_or(false)) done = os::remove_tree(pg::kept_data(job.layout));
+  return done;
 }
 
 }  // namespace pgdba::backup

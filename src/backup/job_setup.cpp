@@ -62,18 +62,17 @@ Result<Keys> find_keys(Job& job, const std::string& name) {
   auto text = os::read_file(keys_file(job.work(), name));
   const std::string sql = fmt::format("SELECT pg_read_file(current_setting('data_directory') || '{}') AS keys",
                                       keys_file(".pgdba/backup", name));
-  for (const wire::JsonValue& other : *job.member["others"].as_list()) {
+  for (const jobs::OtherMember& other : job.member.others) {
     if (text) break;
-    auto rows = pg::parse_conn_url(other.text("conn_url")).and_then([&](const pg::HostPort& at) {
-      return job.ask(at, sql, 5s);
-    });
+    auto rows =
+        pg::parse_conn_url(other.conn_url).and_then([&](const pg::HostPort& at) { return job.ask(at, sql, 5s); });
     text = rows.transform([](const net::Rows& found) { return std::string(found.text(0, "keys").value_or("")); });
   }
   if (!text)
     return fail(
         Errc::unavailable,
         "this member lacks the repository's keys, and could not fetch them from another member: " + text.error().text);
-  return wire::parse_json_value(*text).transform(keys_of);
+  return wire::decode_text<Keys>(*text);
 }
 
 Result<void> keep_repository(const Repository& repository) {
@@ -86,13 +85,13 @@ Result<void> keep_repository(const Repository& repository) {
   auto done = write_settings(repository);
   if (done)
     done = os::write_atomic(keys_file(repository.work, repository.plan.keys),
-                            wire::format_json_value(json_of(repository.keys)));
+                            wire::format_json_value(wire::encode(repository.keys)));
   if (done) done = os::write_atomic(plan_file(repository.work), wire::format_json_value(json_of(repository.plan)));
   return done;
 }
 
-Answer examine_job(Job& job) {
-  auto repository = job.repository();
+Result<void> examine_job(Job& job, const jobs::Examine& order) {
+  auto repository = job.repository(order);
   if (!repository) return std::unexpected(repository.error());
   const wire::BackupPlan& plan = repository->plan;
   if (std::error_code unknown; std::filesystem::is_symlink(job.layout.data_dir, unknown))
@@ -107,24 +106,24 @@ Answer examine_job(Job& job) {
   if (good) good = check_pgbackrest_supports(job, job.layout.data_dir);
   if (good && (plan.in_s3() || !os::list_folder(plan.repo).empty())) good = check_not_wal_g(job.runner, *repository);
   if (good && !plan.in_s3()) good = check_directory(job, plan.repo);
-  return answer_of(good);
+  return good;
 }
 
-Answer uri_style_job(Job& job) {
-  auto repository = job.repository();
+Result<jobs::UriStyle> uri_style_job(Job& job, const jobs::DetectUriStyle& order) {
+  auto repository = job.repository(order);
   if (!repository) return std::unexpected(repository.error());
   repository->work = job.scratch.path;
   if (auto detected = detect_uri_style(job.runner, *repository); !detected) return std::unexpected(detected.error());
-  return wire::JsonValue().set("uri_style", repository->plan.uri_style);
+  return jobs::UriStyle{repository->plan.uri_style};
 }
 
-Answer mark_job(Job& job) {
-  const std::string directory = job.order.text("folder"), word = job.order.text("word"), step = job.order.text("step");
-  if (!is_word(word) || !directory.starts_with('/'))
+Result<void> mark_job(Job& job, const jobs::Mark& order) {
+  const std::string& directory = order.folder;
+  if (!is_word(order.word) || !directory.starts_with('/'))
     return fail(Errc::denied, "a marker file requires an absolute directory path and an identifier");
-  const std::string mark = fmt::format("{}/{}{}", directory, kMark, word);
-  if (step == "remove") return answer_of(os::remove_tree(mark));
-  if (step == "find" && !os::exists(mark)) {
+  const std::string mark = fmt::format("{}/{}{}", directory, kMark, order.word);
+  if (order.step == jobs::Mark::Step::remove) return os::remove_tree(mark);
+  if (order.step == jobs::Mark::Step::find && !os::exists(mark)) {
     return fail(Errc::denied, fmt::format("directory {} is not shared with the leader, so the archive would break at "
                                           "the first failover. Mount the same directory on all members, or use s3://",
                                           directory));
@@ -135,23 +134,23 @@ Answer mark_job(Job& job) {
     return fail(Errc::denied, fmt::format("{0} cannot write to {1} ({2}): sudo install -d -o {0} -m 700 {1}",
                                           job.runner.identity().user, directory, written.error().text));
   }
-  return wire::JsonValue::object();
+  return {};
 }
 
-Answer create_job(Job& job) {
-  auto repository = job.repository();
+Result<void> create_job(Job& job, const jobs::CreateStanza& order) {
+  auto repository = job.repository(order);
   if (!repository) return std::unexpected(repository.error());
   // A wrong key has its own words.
   if (auto there = ask_catalog(job.runner, *repository); !there && there.error().code == Errc::denied)
     return std::unexpected(there.error());
-  return answer_of(create_stanza(job.runner, *repository, job.layout.data_dir));
+  return create_stanza(job.runner, *repository, job.layout.data_dir);
 }
 
-Answer settle_job(Job& job) {
-  auto repository = job.repository();
+Result<void> settle_job(Job& job, const jobs::Settle& order) {
+  auto repository = job.repository(order);
   if (!repository) return std::unexpected(repository.error());
   repository->work = job.work();
-  return answer_of(keep_repository(*repository).and_then([&] { return publish_wal_disk(job); }));
+  return keep_repository(*repository).and_then([&] { return publish_wal_disk(job); });
 }
 
 }  // namespace pgdba::backup

@@ -25,7 +25,7 @@ Result<void> publish_wal_disk(const Job& job) {
   return os::read_file(path).value_or("") == identity ? Result<void>() : os::write_atomic(path, identity);
 }
 
-Answer wal_disk_job(Job& job) {
+Result<jobs::WalDisk> wal_disk_job(Job& job, const jobs::MeasureWalDisk& /*order*/) {
   constexpr const char* kQuery =
       "SELECT pg_size_bytes(current_setting('max_wal_size')) AS bytes, "
       "pg_read_file(current_setting('data_directory') || '.pgdba/backup/wal_disk', 0, 256, true) AS disk";
@@ -33,13 +33,12 @@ Answer wal_disk_job(Job& job) {
   if (!own) return std::unexpected(own.error());
   int64_t bytes = own->integer(0, "bytes").value_or(0);
   const std::string identity = wal_disk_identity(job.layout);
-  for (const wire::JsonValue& other : *job.member["others"].as_list()) {
-    const auto rows = pg::parse_conn_url(other.text("conn_url")).and_then([&](const pg::HostPort& at) {
-      return job.ask(at, kQuery, 3s);
-    });
+  for (const jobs::OtherMember& other : job.member.others) {
+    const auto rows =
+        pg::parse_conn_url(other.conn_url).and_then([&](const pg::HostPort& at) { return job.ask(at, kQuery, 3s); });
     if (rows && rows->text(0, "disk") == identity) bytes += rows->integer(0, "bytes").value_or(0);
   }
-  return wire::JsonValue().set("max_wal_bytes", bytes);
+  return jobs::WalDisk{static_cast<uint64_t>(bytes)};
 }
 
 }  // namespace pgdba::backup

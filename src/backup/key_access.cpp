@@ -17,12 +17,9 @@ bool equal_in_constant_time(const std::string& one, const std::string& other) {
   return difference == 0;
 }
 
-bool has_proof(const wire::JsonValue& order, const std::string& expected) {
-  const auto* proofs = order["proofs"].as_list();
-  if (expected.empty() || proofs == nullptr || proofs->size() > kMostProofs) return false;
-  return std::ranges::any_of(*proofs, [&](const wire::JsonValue& proof) {
-    return proof.as_text() != nullptr && equal_in_constant_time(*proof.as_text(), expected);
-  });
+bool has_proof(const std::vector<std::string>& proofs, const std::string& expected) {
+  if (expected.empty() || proofs.size() > kMostProofs) return false;
+  return std::ranges::any_of(proofs, [&](const std::string& proof) { return equal_in_constant_time(proof, expected); });
 }
 
 }  // namespace
@@ -35,10 +32,9 @@ std::string key_access_proof(const Secret& superuser_password, const std::string
   return wire::scram::encode(proof);
 }
 
-Result<Keys> keys_for_caller(const Repository& repository, const wire::JsonValue& order,
+Result<Keys> keys_for_caller(const Repository& repository, const std::vector<std::string>& proofs,
                              const Secret& superuser_password) {
-  if (order.boolean("authenticated") || has_proof(order, key_access_proof(superuser_password, repository.plan.keys)))
-    return repository.keys;
+  if (has_proof(proofs, key_access_proof(superuser_password, repository.plan.keys))) return repository.keys;
   if (!repository.plan.in_s3() && repository.keys.cipher.empty()) return Keys{};
   return fail(Errc::denied,
               "access to the backup keys was denied, because the REST API has no password: repeat the command with the "

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "backup/repository.h"
 
@@ -14,9 +15,9 @@ namespace pgdba::backup {
 // `keys_name` is that of the plan. Empty if the password is.
 std::string key_access_proof(const Secret& superuser_password, const std::string& keys_name);
 
-// `order` has "authenticated", which the agent sets, and the caller's "proofs". Without authorization, the result is
-// empty if the repository can be read without keys, and Errc::denied otherwise.
-Result<Keys> keys_for_caller(const Repository& repository, const wire::JsonValue& order,
+// For a caller that has not authenticated. Without a valid proof, the result is empty if the repository can be read
+// without keys, and Errc::denied otherwise.
+Result<Keys> keys_for_caller(const Repository& repository, const std::vector<std::string>& proofs,
                              const Secret& superuser_password);
 
 }  // namespace pgdba::backup

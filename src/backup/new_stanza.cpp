@@ -32,21 +32,21 @@ Result<void> delete_if_empty(Job& job, const std::string& stanza) {
 Result<void> remove_unused_stanza(Job& job, const char* record) {
   const std::string path = job.layout.in_state(record), stanza = os::read_file(path).value_or("");
   if (stanza.empty()) return {};
-  if (stanza != job.member["plan"].text("stanza")) {
+  if (stanza != job.member.stanza()) {
     if (auto deleted = delete_if_empty(job, stanza); !deleted)
       return std::unexpected(std::move(deleted.error()).context("could not remove the unused stanza " + stanza));
   }
   return os::remove_durably(path);
 }
 
-Result<void> create_new_stanza(Job& job, const char* record, const std::string& data_dir) {
-  const std::string stanza = job.order.text("new_stanza");
-  if (stanza.empty()) return {};
+Result<void> create_new_stanza(Job& job, const std::optional<std::string>& stanza, const char* record,
+                               const std::string& data_dir) {
+  if (!stanza) return {};
   if (const auto removed = remove_unused_stanza(job, record); !removed) say(removed.error().text);
   auto repository = read_repository(job.work());
   if (!repository) return std::unexpected(repository.error());
-  repository->plan.stanza = stanza;
-  return os::write_durably(job.layout.in_state(record), stanza).and_then([&] {
+  repository->plan.stanza = *stanza;
+  return os::write_durably(job.layout.in_state(record), *stanza).and_then([&] {
     return create_stanza(job.runner, *repository, data_dir);
   });
 }

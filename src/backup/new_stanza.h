@@ -3,6 +3,7 @@
 // Invariant: a stanza is removed only if this member created it, the cluster does not use it, and it has no WAL.
 #pragma once
 
+#include <optional>
 #include <string>
 
 #include "backup/job.h"
@@ -13,8 +14,9 @@ namespace pgdba::backup {
 inline constexpr const char* kUpgradeStanzaRecord = "upgrade.stanza";
 inline constexpr const char* kRestoreStanzaRecord = "restore.stanza";
 
-// Creates the order's `new_stanza`, if it has one. The unused stanza of an earlier attempt is removed first.
-Result<void> create_new_stanza(Job& job, const char* record, const std::string& data_dir);
+// Creates `stanza`, if there is one. The unused stanza of an earlier attempt is removed first.
+Result<void> create_new_stanza(Job& job, const std::optional<std::string>& stanza, const char* record,
+                               const std::string& data_dir);
 Result<void> remove_unused_stanza(Job& job, const char* record);
 
 }  // namespace pgdba::backup

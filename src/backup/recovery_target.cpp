@@ -65,17 +65,4 @@ std::string describe(const RecoveryTarget& target) {
   return here.ends_with("+0000") ? here : fmt::format("{} ({})", here, format_utc(target.time));
 }
 
-wire::JsonValue json_of(const RecoveryTarget& target) {
-  return wire::JsonValue()
-      .set("kind", static_cast<int>(target.kind))
-      .set("time", format_utc(target.time))
-      .set("lsn", format_lsn(target.lsn))
-      .set("name", target.name);
-}
-
-RecoveryTarget recovery_target_of(const wire::JsonValue& json) {
-  return {static_cast<RecoveryTarget::Kind>(json.integer("kind")), parse_utc(json.text("time")).value_or(WallTime{}),
-          parse_lsn(json.text("lsn")).value_or(Lsn{}), json.text("name")};
-}
-
 }  // namespace pgdba::backup

@@ -7,17 +7,11 @@
 #include "base/error.h"
 #include "base/lsn.h"
 #include "base/time.h"
-#include "wire/json_value.h"
+#include "wire/backup_jobs.h"
 
 namespace pgdba::backup {
 
-struct RecoveryTarget {
-  enum class Kind { latest, time, lsn, name, backup };
-  Kind kind = Kind::latest;
-  WallTime time{};
-  Lsn lsn;
-  std::string name;  // of pg_create_restore_point, or a backup's label
-};
+using wire::RecoveryTarget;
 
 // "latest", a time (backup/time_text.h), an LSN, a backup's label, or the name of a restore point. The prefix "name:"
 // marks a name that would otherwise be read as one of the others.
@@ -27,8 +21,5 @@ Result<RecoveryTarget> parse_recovery_target(std::string_view text, WallTime now
 std::string format_here(WallTime time);
 // Also shows the time in UTC if that differs from local time.
 std::string describe(const RecoveryTarget& target);
-
-wire::JsonValue json_of(const RecoveryTarget& target);
-RecoveryTarget recovery_target_of(const wire::JsonValue& json);
 
 }  // namespace pgdba::backup

@@ -74,27 +74,14 @@ std::string advice_for(const wire::BackupPlan& plan, std::string_view error) {
 
 }  // namespace
 
-wire::JsonValue json_of(const Keys& keys) {
-  wire::JsonValue out;
-  out.set("s3_key", keys.s3_key.reveal()).set("s3_secret", keys.s3_secret.reveal()).set("store_ca", keys.store_ca);
-  return out.set("cipher", keys.cipher.reveal())
-      .set("authority_key", keys.authority_key.reveal())
-      .set("authority", keys.authority);
-}
-
-Keys keys_of(const wire::JsonValue& json) {
-  return {Secret(json.text("s3_key")), Secret(json.text("s3_secret")),     json.text("store_ca"),
-          Secret(json.text("cipher")), Secret(json.text("authority_key")), json.text("authority")};
-}
-
 Result<Repository> read_repository(const std::string& work) {
   auto copy = os::read_file(plan_file(work)).and_then(wire::parse_json_value);
   if (!copy) return std::unexpected(copy.error());
   const auto plan = wire::parse_backup_plan(*copy);
   if (!plan) return fail(Errc::invalid, plan_file(work) + " does not specify a repository");
-  auto keys = os::read_file(keys_file(work, plan->keys)).and_then(wire::parse_json_value);
+  auto keys = os::read_file(keys_file(work, plan->keys)).and_then(wire::decode_text<Keys>);
   if (!keys) return std::unexpected(keys.error());
-  return Repository{*plan, keys_of(*keys), work};
+  return Repository{*plan, *keys, work};
 }
 
 // There is no archive-push-queue-max, with which pgBackRest would also discard history files. The agent limits the

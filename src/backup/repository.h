@@ -10,23 +10,14 @@
 #include "base/error.h"
 #include "base/secret.h"
 #include "wire/archive_settings.h"
+#include "wire/backup_jobs.h"
 #include "wire/backup_plan.h"
 
 namespace pgdba::backup {
 
 inline constexpr int kServerPort = 8432;  // of pgBackRest, for a backup from a replica
 
-// The secrets, which must not be stored in the dynamic configuration or passed on a command line.
-struct Keys {
-  Secret s3_key, s3_secret;
-  std::string store_ca;  // PEM; empty: the system's
-  Secret cipher;         // empty: nothing is encrypted
-  // The members prove themselves to each other with these when a replica is read for a backup.
-  Secret authority_key;
-  std::string authority;
-};
-wire::JsonValue json_of(const Keys& keys);
-Keys keys_of(const wire::JsonValue& json);
+using Keys = wire::BackupKeys;
 
 struct Repository {
   wire::BackupPlan plan;

@@ -248,9 +248,9 @@ Result<void> note_restored_from(const std::string& data_dir, const std::string& 
   return os::write_atomic(origins, os::read_file(origins).value_or("") + stanza + "\n");
 }
 
-Result<void> keep_origin(const pg::Layout& layout, const wire::JsonValue& order) {
+Result<void> keep_origin(const pg::Layout& layout, const wire::jobs::KeepOrigin& order) {
   if (auto made = os::make_private_folder(layout.state_dir); !made) return made;
-  return os::write_atomic(pg::restored_origin(layout), wire::format_json_value(order));
+  return os::write_atomic(pg::restored_origin(layout), wire::format_json_value(wire::jobs::encode_order(order)));
 }
 
 int percent_in(std::string_view output) {

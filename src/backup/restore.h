@@ -58,8 +58,8 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
 // it came from.
 bool was_restored_from(const std::string& data_dir, const std::string& stanza);
 Result<void> note_restored_from(const std::string& data_dir, const std::string& stanza);
-// For a member that is going to be a replica of the restored data. `order`: that of job.h's origin_job().
-Result<void> keep_origin(const pg::Layout& layout, const wire::JsonValue& order);
+// For a member that is going to be a replica of the restored data.
+Result<void> keep_origin(const pg::Layout& layout, const wire::jobs::KeepOrigin& order);
 
 // How much of a backup or restore is done, from pgbackrest's output so far: "… (8KB, 43.21%)". 0: it does not say yet.
 int percent_in(std::string_view output);

@@ -26,8 +26,8 @@ Result<std::string> read_password_statements(Job& job, const std::vector<std::st
   const std::string sql =
       fmt::format(kPasswordStatements, kIsApplicationRole, join(names, ", "), net::quote_literal(kIsApplicationRole));
   std::vector<pg::HostPort> servers = {job.socket()};
-  for (const wire::JsonValue& other : *job.member["others"].as_list()) {
-    if (const auto address = pg::parse_conn_url(other.text("conn_url"))) servers.push_back(*address);
+  for (const jobs::OtherMember& other : job.member.others) {
+    if (const auto address = pg::parse_conn_url(other.conn_url)) servers.push_back(*address);
   }
   for (const pg::HostPort& server : servers) {
     // A standby may not have the newest password yet.

@@ -61,7 +61,10 @@ Done backup_list(CommandContext& context, const ops::BackupOptions& options) {
   const backup::Catalog& catalog = origin->catalog;
   const std::string& repo = origin->repository.plan.repo;
   if (terminal.structured()) {
-    terminal.show(json_of(catalog).set("schema_version", 1).set("cluster", origin->name).set("repository", repo));
+    terminal.show(wire::encode(listing_of(catalog))
+                      .set("schema_version", 1)
+                      .set("cluster", origin->name)
+                      .set("repository", repo));
     return Exit::done;
   }
   const Table table = table_of(catalog.stanza.backups, !context.terminal.table());

@@ -21,7 +21,7 @@ struct RestoreRequest {
   backup::RestoreOrder order;
   std::vector<std::string> neighbors;  // the original cluster's data directories on this machine
   // The job with which a replica restores the same backup.
-  std::function<wire::JsonValue(const std::string& history)> replica_job;
+  std::function<wire::jobs::KeepOrigin(const std::string& history)> replica_job;
   // For a cluster that starts empty: replaces its data. `repo` is the location that its members see.
   std::function<Outcome<backup::Restored>(const std::string& repo)> restore_in_place;
 };

@@ -245,8 +245,11 @@ void Upgrader::drain() {
   const bool grace_over = view_->now >= phase_.since + upgrade_drain_timeout(cluster());
   if (const std::string pooler = undrained_pooler(grace_over); !pooler.empty()) {
     if (!grace_over) return;
-    if (!record().terminate_clients)
-      return abort("transactions were still open after the grace period, through pooler " + pooler);
+    if (!record().terminate_clients) {
+      abort("transactions were still open after the grace period, through pooler " + pooler);
+      out_.write->record.blocked_by_clients = true;
+      return;
+    }
   }
   // The shutdown must finish within the current lease, which is no longer renewed.
   if (!view_->accepts_clients || require(UpgradeJob::checkpoint) == nullptr) return;
@@ -399,9 +402,8 @@ void Upgrader::stay_outdated() {
   } else if (record().phase == UpgradePhase::finished || self_ != record().kept) {
     discard_for_clone();
   } else {
-    out_.state = fmt::format(
-        "kept on PostgreSQL {} for a rollback, so redundancy is reduced until: pgdba cluster upgrade --finish",
-        known.from);
+    out_.summary = fmt::format("kept on PostgreSQL {} for a rollback", known.from);
+    out_.state = out_.summary + ", so redundancy is reduced until: pgdba cluster upgrade --finish";
   }
 }
 

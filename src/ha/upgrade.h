@@ -79,6 +79,7 @@ struct UpgradeWrite {
 
 struct UpgradeDecision {
   std::string state;                         // what the member does or waits for
+  std::string summary{};                     // a shorter form of `state`; empty: there is none
   std::optional<model::UpgradeMark> mark{};  // to be stored durably before the next step
   std::optional<UpgradeJob> job{};           // replaces a running job
   std::optional<UpgradeWrite> write{};       // may be lost or delayed; it is repeated while it is still wanted

@@ -45,12 +45,13 @@ struct Upgrade {
   int64_t term = 0;  // in which the upgrade was requested
   Duration hold{};   // see UpgradeKey
   bool terminate_clients = false;
-  Lsn checkpoint;                 // the old primary's shutdown checkpoint
-  WallTime stopped_at{};          // when it was written
-  std::string source_url, token;  // for fetching the files that pg_upgrade has created
-  std::string patch, undo_patch;  // of the dynamic configuration, as JSON
-  std::string error;              // why it was aborted
-  bool completed = false;         // statistics were rebuilt, and the first backup was taken
+  Lsn checkpoint;                   // the old primary's shutdown checkpoint
+  WallTime stopped_at{};            // when it was written
+  std::string source_url, token;    // for fetching the files that pg_upgrade has created
+  std::string patch, undo_patch;    // of the dynamic configuration, as JSON
+  std::string error;                // why it was aborted
+  bool blocked_by_clients = false;  // it was aborted because transactions stayed open
+  bool completed = false;           // statistics were rebuilt, and the first backup was taken
 
   [[nodiscard]] bool undecided() const { return phase <= Phase::converting; }
   [[nodiscard]] bool on_new_version() const { return phase == Phase::upgraded || phase == Phase::finished; }

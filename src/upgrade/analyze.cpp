@@ -34,12 +34,12 @@ Result<void> analyze_database(Job& job, const std::string& database, Column& war
 
 }  // namespace
 
-Answer analyze_job(Job& job) {
+Result<jobs::Warnings> analyze_job(Job& job, const jobs::Analyze& /*order*/) {
   const auto databases = connectable_databases(job);
   if (!databases) return std::unexpected(databases.error());
   // From version 18 on, pg_upgrade keeps most statistics. Before that, rough ones are better than waiting for exact
   // ones. Errors are reported by the second pass.
-  if (!pg_has(job.member.integer("postgres"), PgFeature::upgrade_keeps_statistics)) {
+  if (!pg_has(job.member.postgres, PgFeature::upgrade_keeps_statistics)) {
     for (const std::string& database : *databases)
       (void)query(job, "ANALYZE", database,
                   {{"search_path", std::string(kDatabaseDefault)}, {"default_statistics_target", "1"}});
@@ -51,7 +51,7 @@ Answer analyze_job(Job& job) {
   }
   return query_all_databases(job, kOutdatedExtensions).transform([&](const Column& outdated) {
     warnings.insert(warnings.end(), outdated.begin(), outdated.end());
-    return warnings_json(warnings);
+    return jobs::Warnings{warnings};
   });
 }
 

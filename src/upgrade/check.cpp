@@ -49,10 +49,10 @@ constexpr const char* kLosses = R"(
     FROM pg_replication_origin WHERE roname !~ '^pg_[0-9_]+$'
   UNION ALL SELECT 'the commit timestamps of existing transactions will be lost' WHERE current_setting('track_commit_timestamp')::bool)";
 
-Result<pg::Install> find_new_programs(const Job& job) {
-  const int wanted = static_cast<int>(job.order.integer("to"));
+Result<pg::Install> find_new_programs(const Job& job, const jobs::CheckUpgrade& order) {
+  const int wanted = order.to;
   if (auto known = check_known_pg_version(wanted); !known) return std::unexpected(known.error());
-  const std::string bin_dir = job.order.text("bin_dir");
+  const std::string& bin_dir = order.bin_dir;
   auto install = pg::find_install(bin_dir, bin_dir.empty() ? wanted : 0);
   if (!install && bin_dir.empty())
     return fail(Errc::denied, fmt::format("PostgreSQL {} is not installed: {}, or use --pg-bin-dir", wanted,
@@ -61,9 +61,9 @@ Result<pg::Install> find_new_programs(const Job& job) {
   if (auto known = check_known_pg_version(install->major()); !known) return std::unexpected(known.error());
   if (wanted != 0 && install->major() != wanted)
     return fail(Errc::denied, fmt::format("{} has PostgreSQL {}, not {}", bin_dir, install->major(), wanted));
-  if (install->major() <= job.member.integer("postgres"))
+  if (install->major() <= job.member.postgres)
     return fail(Errc::denied, fmt::format("{} has PostgreSQL {}, and the cluster already runs {}", install->bin_dir,
-                                          install->major(), job.member.integer("postgres")));
+                                          install->major(), job.member.postgres));
   for (const char* name : {"initdb", "pg_upgrade", "pg_controldata", "pg_basebackup", "pg_rewind", "pg_dump",
                            "pg_dumpall", "pg_restore", "psql"}) {
     if (::access(install->program(name).c_str(), X_OK) != 0)
@@ -89,7 +89,7 @@ Result<void> check_directories(Job& job, int major) {
   uint64_t bytes =
       uint64_t{192} << 20;  // initdb, a copy and WAL; the catalogs need space for their dump, their WAL and themselves
   for (const std::string& size : *sizes) bytes += 3 * static_cast<uint64_t>(parse_int(size).value_or(0));
-  if (pg_gains(job.member.integer("postgres"), major, PgFeature::wide_multixact_offsets)) {
+  if (pg_gains(job.member.postgres, major, PgFeature::wide_multixact_offsets)) {
     const auto size = query(job, kRewrittenMultixactSize);
     if (!size) return std::unexpected(size.error());
     for (const std::string& row : *size) bytes += static_cast<uint64_t>(parse_int(row).value_or(0));
@@ -102,11 +102,14 @@ Result<void> check_archive(const Job& job) {
   if (!pg::unarchived(job.layout).empty())
     return fail(Errc::denied, "it has WAL that is not archived yet; see pgdba status");
   const auto altered = pg::read_auto_conf(job.layout);
+  const auto value_in = [](const jobs::Parameters& parameters, const char* name) {
+    return parameters.contains(name) ? parameters.at(name) : "";
+  };
   for (const char* name : {"archive_command", "restore_command", "archive_library"}) {
-    const std::string value = altered.contains(name) ? altered.at(name) : job.order["parameters"].text(name);
+    const std::string value = altered.contains(name) ? altered.at(name) : value_in(job.inputs.parameters, name);
     static const std::set<std::string_view> kNoArchive = {"",     "true",   "/bin/true", "/usr/bin/true", ":",
                                                           "cd .", "exit 0", "false",     "/bin/false"};
-    const bool replaced = !altered.contains(name) && job.order["new_parameters"].text(name) != value;
+    const bool replaced = !altered.contains(name) && value_in(job.inputs.new_parameters, name) != value;
     if (!kNoArchive.contains(trim(value)) && !wire::is_our_command(value) && !replaced)
       return fail(Errc::denied, fmt::format("the new version needs a separate WAL archive: set {0} only with pgdba "
                                             "cluster config, and add --set {0}=…",
@@ -116,19 +119,18 @@ Result<void> check_archive(const Job& job) {
 }
 
 Result<void> check_parameter_names(const Job& job) {
-  if (job.order["set"].as_object() == nullptr) return {};
-  for (const auto& [name, value] : *job.order["set"].as_object()) {
-    if (!value.is_null() && !pg::is_valid_in_file(name))
+  for (const auto& [name, value] : job.inputs.changes) {
+    if (value && !pg::is_valid_in_file(name))
       return fail(Errc::denied, fmt::format("--set: \"{}\" is not a valid parameter name", name));
   }
   return {};
 }
 
-Answer check_member(Job& job) {
+Result<jobs::UpgradeChecked> check_member(Job& job, const jobs::CheckUpgrade& order) {
   const Workspace work(job.layout);
-  const auto install = find_new_programs(job);
+  const auto install = find_new_programs(job, order);
   if (!install) return std::unexpected(install.error());
-  const bool leads = job.member.boolean("leads");
+  const bool leads = job.member.leads;
   const auto obstacles = query(job, kObstacles);
   if (!obstacles) return std::unexpected(obstacles.error());
   if (!obstacles->empty()) return fail(Errc::denied, join(*obstacles, "; "));
@@ -139,33 +141,33 @@ Answer check_member(Job& job) {
   if (good) good = create_new_cluster(job, *install);
   if (good && ::link(job.layout.in_data("PG_VERSION").c_str(), work.file("link").c_str()) != 0)
     return os::fail_errno(Errc::denied, "could not create a hard link in " + work.root);
-  if (!good) return backup::answer_of(good);
+  if (!good) return std::unexpected(good.error());
   auto warnings = try_member_start(job, *install);
   if (!warnings) return std::unexpected(warnings.error());
-  if (job.member["plan"].boolean("enabled")) good = backup::check_pgbackrest_supports(job, work.new_data());
-  if (!good) return backup::answer_of(good);
+  if (job.member.plan && job.member.plan->enabled) good = backup::check_pgbackrest_supports(job, work.new_data());
+  if (!good) return std::unexpected(good.error());
   if (leads) {
     const auto notes = run_pg_upgrade(job, install->bin_dir, Mode::check);
     good = notes.and_then([&](const Column&) { return try_schema_restore(job, *install); });
-    if (!good) return backup::answer_of(good);
+    if (!good) return std::unexpected(good.error());
     warnings->insert(warnings->end(), notes->begin(), notes->end());
   }
-  const bool keeps_logical = pg_has(job.member.integer("postgres"), PgFeature::upgrade_keeps_logical_replication);
+  const bool keeps_logical = pg_has(job.member.postgres, PgFeature::upgrade_keeps_logical_replication);
   const auto losses =
-      query(job, fmt::format(kLosses, keeps_logical, net::quote_literal(job.order.text("member_slots"))));
+      query(job, fmt::format(kLosses, keeps_logical, net::quote_literal(join(job.inputs.member_slots, ","))));
   if (!losses) return std::unexpected(losses.error());
   warnings->insert(warnings->begin(), losses->begin(), losses->end());
-  wire::JsonValue out = warnings_json(*warnings);
-  return out.set("bin_dir", install->bin_dir).set("to", install->major()).set("started", true);  // read by 1.0.0
+  return jobs::UpgradeChecked{*warnings, install->bin_dir, install->major()};
 }
 
 }  // namespace
 
-Answer check_job(Job& job) {
-  Answer answer = check_member(job);
+Result<jobs::UpgradeChecked> check_job(Job& job, const jobs::CheckUpgrade& order) {
+  auto answer = check_member(job, order);
   if (!answer) answer.error().code = Errc::denied;
   const auto removed = Workspace(job.layout).remove();
-  return answer && !removed ? backup::answer_of(removed) : answer;
+  if (answer && !removed) return std::unexpected(removed.error());
+  return answer;
 }
 
 }  // namespace pgdba::upgrade

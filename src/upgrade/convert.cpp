@@ -17,9 +17,9 @@ namespace pgdba::upgrade {
 
 namespace {
 
-Result<std::string> new_system_identifier(Job& job) {
-  const auto control = job.runner.run(
-      {pg::program_path(job.order.text("bin_dir"), "pg_controldata"), Workspace(job.layout).new_data()}, 1min);
+Result<std::string> new_system_identifier(Job& job, const std::string& bin_dir) {
+  const auto control =
+      job.runner.run({pg::program_path(bin_dir, "pg_controldata"), Workspace(job.layout).new_data()}, 1min);
   return control.and_then(pg::parse_controldata).transform([](const pg::ControlData& data) {
     return std::to_string(data.file.system_id);
   });
@@ -31,8 +31,7 @@ Result<std::string> old_next_xid(Job& job) {
   auto copied = os::make_private_folder(copy + "/global");
   if (copied) copied = os::copy_durably(os::exists(control) ? control : control + ".old", copy + "/global/pg_control");
   auto output = copied.and_then([&] {
-    return job.runner.run({pg::program_path(job.member.text("bin_dir"), "pg_controldata"), copy}, 1min,
-                          {{"LANGUAGE", ""}});
+    return job.runner.run({pg::program_path(job.member.bin_dir, "pg_controldata"), copy}, 1min, {{"LANGUAGE", ""}});
   });
   if (!output) return output;
   for (const std::string& line : split(*output, '\n')) {
@@ -42,12 +41,11 @@ Result<std::string> old_next_xid(Job& job) {
 }
 
 // U2
-Result<void> convert_without_writes(Job& job) {
+Result<void> convert_without_writes(Job& job, const std::string& bin_dir) {
   const auto before = old_next_xid(job);
   if (!before) return std::unexpected(before.error());
-  const auto after = run_pg_upgrade(job, job.order.text("bin_dir"), Mode::link).and_then([&](const Column&) {
-    return old_next_xid(job);
-  });
+  const auto after =
+      run_pg_upgrade(job, bin_dir, Mode::link).and_then([&](const Column&) { return old_next_xid(job); });
   if (!after) return std::unexpected(after.error());
   if (*after == *before) return {};
   return fail(Errc::conflict, fmt::format("the old cluster was modified while pg_upgrade ran: its next transaction ID "
@@ -57,9 +55,9 @@ Result<void> convert_without_writes(Job& job) {
 
 // Older backups must be restorable up to the shutdown, and the old WAL is deleted after the upgrade.
 Result<void> archive_remaining_wal(Job& job) {
-  const std::string command = job.order["parameters"].text("archive_command"),
-                    status = job.layout.in_data("pg_wal/archive_status/");
-  if (command.empty()) return {};
+  const auto setting = job.inputs.parameters.find("archive_command");
+  if (setting == job.inputs.parameters.end() || setting->second.empty()) return {};
+  const std::string command = setting->second, status = job.layout.in_data("pg_wal/archive_status/");
   for (const std::string& mark : os::list_folder(status)) {
     if (!mark.ends_with(".ready")) continue;
     const std::string name = mark.substr(0, mark.rfind('.'));
@@ -73,42 +71,45 @@ Result<void> archive_remaining_wal(Job& job) {
 
 }  // namespace
 
-Answer prepare_job(Job& job) {
-  const bool leads = job.member.boolean("leads");
-  pg::detach_from_debian(job.layout, job.order.text("config_dir"));
-  wire::JsonValue out = warnings_json(pg::debian_cluster_warnings(job.layout, job.order.text("config_dir")));
+Result<jobs::UpgradePrepared> prepare_job(Job& job, const jobs::PrepareUpgrade& order) {
+  const bool leads = job.member.leads;
+  pg::detach_from_debian(job.layout, job.inputs.config_dir);
+  const Column warnings = pg::debian_cluster_warnings(job.layout, job.inputs.config_dir);
   Result<void> done;
   if (leads) {
-    done = pg::find_install(job.order.text("bin_dir")).and_then([&](const pg::Install& install) {
+    done = pg::find_install(order.bin_dir).and_then([&](const pg::Install& install) {
       return check_known_pg_version(install.major()).and_then([&] { return create_new_cluster(job, install); });
     });
-    if (done) done = backup::create_new_stanza(job, backup::kUpgradeStanzaRecord, Workspace(job.layout).new_data());
+    if (done)
+      done = backup::create_new_stanza(job, order.new_stanza, backup::kUpgradeStanzaRecord,
+                                       Workspace(job.layout).new_data());
   }
   // Whatever is written now need not be written while clients wait.
   if (done)
     done =
         query(job, "CHECKPOINT").and_then([&](const Column&) { return os::FileSystem(job.layout.state_dir).sync(); });
-  if (!done || !leads) return done.transform([&] { return out; });
-  return new_system_identifier(job).transform(
-      [&](const std::string& id) { return wire::JsonValue(out.set("new_system", id)); });
+  if (!done || !leads) return done.transform([&] { return jobs::UpgradePrepared{warnings}; });
+  return new_system_identifier(job, order.bin_dir).transform([&](const std::string& id) {
+    return jobs::UpgradePrepared{warnings, id};
+  });
 }
 
-Answer convert_job(Job& job) {
+Result<void> convert_job(Job& job, const jobs::Convert& order) {
   const Workspace work(job.layout);
-  if (new_system_identifier(job).value_or("") != job.order.text("new_system"))
+  if (new_system_identifier(job, order.bin_dir).value_or("") != order.new_system)
     return fail(Errc::conflict, "another command has replaced the prepared cluster");
   auto done = archive_remaining_wal(job);
-  if (done) done = work.begin(static_cast<int>(job.order.integer("to")));
+  if (done) done = work.begin(order.to);
   if (done) done = os::remove_durably(job.layout.standby_signal());  // U2
-  if (done) done = convert_without_writes(job);
+  if (done) done = convert_without_writes(job, order.bin_dir);
   if (done) done = os::write_durably(job.layout.standby_signal(), "");
-  if (done) done = work.seal(job.order.text("id"));
+  if (done) done = work.seal(order.id);
   if (done) done = write_manifest(work);
-  return backup::answer_of(done);
+  return done;
 }
 
-Answer drop_stanza_job(Job& job) {
-  return backup::answer_of(backup::remove_unused_stanza(job, backup::kUpgradeStanzaRecord));
+Result<void> drop_stanza_job(Job& job, const jobs::DropStanza& /*order*/) {
+  return backup::remove_unused_stanza(job, backup::kUpgradeStanzaRecord);
 }
 
 }  // namespace pgdba::upgrade

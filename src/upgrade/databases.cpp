@@ -9,9 +9,9 @@ Column first_column(const net::Rows& rows) {
 }
 
 Result<Column> query(Job& job, const std::string& sql, const std::string& database, const SessionSettings& settings) {
-  net::PgTarget target = pg::target_for(job.socket(), job.login("superuser"), database, "pgdba_upgrade");
+  net::PgTarget target = pg::target_for(job.socket(), job.superuser, database, "pgdba_upgrade");
   target.sslmode = "disable";
-  target.settings = pg::own_session_settings(static_cast<int>(job.member.integer("postgres")));
+  target.settings = pg::own_session_settings(job.member.postgres);
   target.settings.emplace_back("jit", "off");
   for (const auto& setting : settings) {
     std::erase_if(target.settings, [&](const auto& own) { return own.first == setting.first; });

@@ -11,10 +11,6 @@ namespace pgdba::upgrade {
 using Column = std::vector<std::string>;
 using SessionSettings = std::vector<std::pair<std::string, std::string>>;
 
-inline wire::JsonValue warnings_json(const Column& warnings) {
-  return wire::JsonValue().set("warnings", wire::JsonValue::List(warnings.begin(), warnings.end()));
-}
-
 // In `settings`, this value leaves a setting at the default of the database.
 inline constexpr std::string_view kDatabaseDefault = "DEFAULT";
 

@@ -67,21 +67,21 @@ Result<void> exchange_directories(const Workspace& work) {
 
 }  // namespace
 
-Answer undo_job(Job& job) {
+Result<void> undo_job(Job& job, const jobs::Undo& order) {
   const Workspace work(job.layout);
   auto done = work.stop_processes();
   if (done && os::exists(work.began_mark())) {
     done = os::write_durably(job.layout.standby_signal(), "");
     if (done) done = rename_if_present(job.layout.in_data(kDisabledControl), job.layout.in_data(kControl));
-    if (done) done = remove_version_directories(job.layout.data_dir, job.order.integer("to"));
+    if (done) done = remove_version_directories(job.layout.data_dir, order.to);
   }
-  return backup::answer_of(done.and_then([&] { return work.remove(); }));
+  return done.and_then([&] { return work.remove(); });
 }
 
-Answer install_job(Job& job) {
+Result<void> install_job(Job& job, const jobs::Install& order) {
   const Workspace work(job.layout);
-  const int major = static_cast<int>(job.order.integer("to"));
-  auto done = pg::select_programs(job.layout, {major, job.order.text("bin_dir")});
+  const int major = order.to;
+  auto done = pg::select_programs(job.layout, {major, order.bin_dir});
   if (done) done = exchange_directories(work);
   if (done && pg::data_dir_major(job.layout.data_dir) != major)
     return fail(Errc::not_found, work.new_data() + " is missing");
@@ -89,13 +89,12 @@ Answer install_job(Job& job) {
   for (const std::string& outdated : {job.layout.freeze_record(), job.layout.ha_conf()}) {
     if (done) done = os::remove_durably(outdated);
   }
-  return backup::answer_of(done);
+  return done;
 }
 
-Answer clean_job(Job& job) {
+Result<void> clean_job(Job& job, const jobs::Clean& order) {
   const Workspace work(job.layout);
-  return backup::answer_of(
-      remove_version_directories(work.old_data(), job.order.integer("from")).and_then([&] { return work.remove(); }));
+  return remove_version_directories(work.old_data(), order.from).and_then([&] { return work.remove(); });
 }
 
 }  // namespace pgdba::upgrade

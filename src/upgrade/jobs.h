@@ -1,34 +1,52 @@
 // The jobs of a major upgrade. They use the process protocol of backup/job.h.
 //
-// An order contains the new version (`to`, `bin_dir`) and the upgrade's `id`. The jobs undo, install and clean can be
-// repeated after a crash; an interrupted convert or link is followed by undo.
+// The jobs undo, install and clean can be repeated after a crash; an interrupted convert or link is followed by undo.
 #pragma once
 
+#include <utility>
+
 #include "backup/job.h"
+#include "wire/upgrade_jobs.h"
 
 namespace pgdba::upgrade {
 
-using backup::Answer;
-using backup::Job;
+namespace jobs = wire::jobs;
 
-// While the old version is running:
-Answer check_job(Job& job);        // leaves nothing behind; returns the programs that it found, and warnings
-Answer prepare_job(Job& job);      // on the primary, creates the new cluster and its stanza, and returns its identifier
-Answer drop_stanza_job(Job& job);  // removes that stanza if it was never used
+struct Job : backup::Job {
+  Job(net::Loop& loop, jobs::Member given, jobs::UpgradeInputs more)
+      : backup::Job(loop, std::move(given)), inputs(std::move(more)) {}
 
-// While PostgreSQL is stopped:
-Answer convert_job(Job& job);
-Answer link_job(Job& job);
-Answer undo_job(Job& job);
-Answer install_job(Job& job);
+  jobs::UpgradeInputs inputs;
+};
 
-// While the new version is running:
-Answer clean_job(Job& job);
-Answer analyze_job(Job& job);  // returns warnings
+// ---- While the old version is running
 
-// For a rollback, on the kept member:
-Answer rehearse_job(Job& job);           // starts the old data as a standby, and stops it again (U6)
-Answer save_passwords_job(Job& job);     // reads them from the upgraded primary
-Answer restore_passwords_job(Job& job);  // sets them once, after the promotion; returns warnings
+// Leaves nothing behind.
+Result<jobs::UpgradeChecked> check_job(Job& job, const jobs::CheckUpgrade& order);
+// On the primary, creates the new cluster and its stanza.
+Result<jobs::UpgradePrepared> prepare_job(Job& job, const jobs::PrepareUpgrade& order);
+// Removes that stanza if it was never used.
+Result<void> drop_stanza_job(Job& job, const jobs::DropStanza& order);
+
+// ---- While PostgreSQL is stopped
+
+Result<void> convert_job(Job& job, const jobs::Convert& order);
+Result<void> link_job(Job& job, const jobs::Link& order);
+Result<void> undo_job(Job& job, const jobs::Undo& order);
+Result<void> install_job(Job& job, const jobs::Install& order);
+
+// ---- While the new version is running
+
+Result<void> clean_job(Job& job, const jobs::Clean& order);
+Result<jobs::Warnings> analyze_job(Job& job, const jobs::Analyze& order);
+
+// ---- For a rollback, on the kept member
+
+// Starts the old data as a standby, and stops it again (U6).
+Result<jobs::Warnings> rehearse_job(Job& job, const jobs::Rehearse& order);
+// Reads them from the upgraded primary.
+Result<void> save_passwords_job(Job& job, const jobs::SavePasswords& order);
+// Sets them once, after the promotion.
+Result<jobs::Warnings> restore_passwords_job(Job& job, const jobs::RestorePasswords& order);
 
 }  // namespace pgdba::upgrade

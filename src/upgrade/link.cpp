@@ -48,17 +48,17 @@ Result<void> build_directory(const Workspace& work, const std::vector<ManifestEn
 
 }  // namespace
 
-Answer link_job(Job& job) {
+Result<void> link_job(Job& job, const jobs::Link& order) {
   const Workspace work(job.layout);
-  auto transfer = Transfer::open(job);
+  auto transfer = Transfer::open(job, order.source_url, order.token);
   if (!transfer) return std::unexpected(transfer.error());
   const auto manifest = transfer->fetch_manifest();
   if (!manifest) return std::unexpected(manifest.error());
   auto done = work.create();
-  if (done) done = work.begin(static_cast<int>(job.order.integer("to")));
+  if (done) done = work.begin(order.to);
   if (done) done = build_directory(work, *manifest, *transfer);
-  if (done) done = work.seal(job.order.text("id"));
-  return backup::answer_of(done);
+  if (done) done = work.seal(order.id);
+  return done;
 }
 
 }  // namespace pgdba::upgrade

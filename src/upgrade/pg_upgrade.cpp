@@ -68,8 +68,7 @@ std::vector<std::string> initdb_options(const wire::JsonValue& facts, int major)
 Result<void> write_old_server_settings(const Job& job, const Workspace& work) {
   std::string text = pg::setting_line("include", job.layout.postgresql_conf());
   text += pg::setting_line("hba_file", work.file("pg_hba.conf")) + pg::setting_line("archive_command", "");
-  if (pg_has(job.member.integer("postgres"), PgFeature::archive_library))
-    text += pg::setting_line("archive_library", "");
+  if (pg_has(job.member.postgres, PgFeature::archive_library)) text += pg::setting_line("archive_library", "");
   return os::write_atomic(work.file("pg_hba.conf"), "local all all trust\n", 0600, false).and_then([&] {
     return os::write_atomic(work.file("old.conf"), text, 0600, false);
   });
@@ -140,8 +139,7 @@ std::string bootstrap_superuser(const Workspace& work) {
 // A login trigger could write, or wait for a standby. The owner of a database can name a library that does not exist.
 std::vector<std::pair<std::string, std::string>> upgrade_environment(const Job& job) {
   const Workspace work(job.layout);
-  const char* triggers =
-      pg_has(job.member.integer("postgres"), PgFeature::event_triggers_setting) ? " -c event_triggers=off" : "";
+  const char* triggers = pg_has(job.member.postgres, PgFeature::event_triggers_setting) ? " -c event_triggers=off" : "";
   return {{kProcessMarker, work.root},
           {"PGPASSFILE", work.file("pgpass")},
           {"PGOPTIONS", fmt::format("-c synchronous_commit=off -c local_preload_libraries={}", triggers)}};
@@ -165,13 +163,12 @@ Result<void> create_new_cluster(Job& job, const pg::Install& install) {
   if (auto ran = job.runner.run(std::move(argv), 10min, {{kProcessMarker, work.root}}); !ran)
     return std::unexpected(ran.error());
   wire::JsonValue settings = (*facts)["settings"];
-  if (pg_gains(job.member.integer("postgres"), install.major(), PgFeature::halved_lock_table)) {
+  if (pg_gains(job.member.postgres, install.major(), PgFeature::halved_lock_table)) {
     const int64_t locks = parse_int(settings.text("max_locks_per_transaction")).value_or(0);
     settings.set("max_locks_per_transaction", std::to_string(2 * locks));
   }
-  if (const auto* changes = job.order["set"].as_object()) {
-    for (const auto& [name, value] : *changes) settings.set(name, name.starts_with("archive_") ? nullptr : value);
-  }
+  for (const auto& [name, value] : job.inputs.changes)
+    settings.set(name, name.starts_with("archive_") ? std::nullopt : value);
   std::string text;
   for (const auto& [name, value] : *settings.as_object()) {
     if (value.as_text() != nullptr) text += pg::setting_line(name, *value.as_text());
@@ -186,13 +183,13 @@ Result<Column> run_pg_upgrade(Job& job, const std::string& bin_dir, Mode mode) {
   const int port = job.socket().port == 50432 ? 50433 : 50432;  // only names a socket in the private directory
   const std::string options = join(upgrade_server_options(), " ");
   std::vector<std::string> argv = {"sh", "-c", R"(cd "$0" && exec "$@")", work.root, bin_dir + "/pg_upgrade", "--link"};
-  argv.insert(argv.end(), {"--old-bindir=" + job.member.text("bin_dir"), "--new-bindir=" + bin_dir,
-                           "--old-datadir=" + job.layout.data_dir, "--new-datadir=" + work.new_data(),
-                           "--socketdir=" + job.layout.run_dir, "--username=" + bootstrap_superuser(work),
-                           fmt::format("--new-port={}", port),
-                           fmt::format("--old-port={}", mode == Mode::check ? job.socket().port : port),
-                           fmt::format("--old-options={} -c config_file='{}'", options, work.file("old.conf")),
-                           "--new-options=" + options});
+  argv.insert(argv.end(),
+              {"--old-bindir=" + job.member.bin_dir, "--new-bindir=" + bin_dir, "--old-datadir=" + job.layout.data_dir,
+               "--new-datadir=" + work.new_data(), "--socketdir=" + job.layout.run_dir,
+               "--username=" + bootstrap_superuser(work), fmt::format("--new-port={}", port),
+               fmt::format("--old-port={}", mode == Mode::check ? job.socket().port : port),
+               fmt::format("--old-options={} -c config_file='{}'", options, work.file("old.conf")),
+               "--new-options=" + options});
   if (mode == Mode::check) argv.emplace_back("--retain");  // the lists that its warnings refer to
   argv.push_back(mode == Mode::check
                      ? "--check"
@@ -201,8 +198,8 @@ Result<Column> run_pg_upgrade(Job& job, const std::string& bin_dir, Mode mode) {
     argv.emplace_back("--no-sync");  // Workspace::seal() is faster
   auto written = write_old_server_settings(job, work);
   if (written)
-    written = os::write_atomic(work.file("pgpass"), pg::passfile_line({"*", job.socket().port}, job.login("superuser")),
-                               0600, false);
+    written =
+        os::write_atomic(work.file("pgpass"), pg::passfile_line({"*", job.socket().port}, job.superuser), 0600, false);
   if (!written) return std::unexpected(written.error());
   std::string output;
   const auto ran = job.runner.run(std::move(argv), backup::kLongWork, upgrade_environment(job),

@@ -18,8 +18,20 @@ namespace {
 
 constexpr uint64_t kRoomForWal = uint64_t{64} << 20;
 
+// The content of saved_passwords_file().
+struct SavedPasswords {
+  std::string id;  // of the upgrade
+  std::optional<std::string> statements{};
+  std::optional<Column> warnings{};  // after the statements have run
+};
+BOOST_DESCRIBE_STRUCT(SavedPasswords, (), (id, statements, warnings))
+
 std::string saved_passwords_file(const Job& job) {
   return job.layout.in_state("upgrade.passwords");
+}
+
+Result<void> write_saved_passwords(const Job& job, const SavedPasswords& saved) {
+  return os::write_durably(saved_passwords_file(job), wire::format_json_value(wire::encode(saved)));
 }
 
 // The new version may have advanced the slots on the publishers, and the old data would skip those changes.
@@ -58,8 +70,7 @@ Result<Column> check_kept_databases(TrialServer& server, int major) {
 // Without them, the other members could not log in after a change of these passwords.
 Result<std::string> own_password_statements(const Job& job) {
   std::string sql;
-  for (const char* name : {"superuser", "replication", "rewind"}) {
-    const pg::Login role = job.login(name);
+  for (const pg::Login& role : {job.superuser, job.replication, job.rewind}) {
     if (role.password.empty()) continue;
     auto verifier = net::scram_verifier(role.password, role.user);
     if (!verifier) return verifier;
@@ -75,7 +86,7 @@ Result<Column> start_kept_data(Job& job, const std::map<std::string, std::string
   // G2: without this file, the trial would start a primary.
   if (!os::exists(job.layout.standby_signal()))
     return fail(Errc::conflict, job.layout.standby_signal() + " is missing");
-  const auto install = pg::find_member_install(job.layout, job.order.text("configured_bin_dir"));
+  const auto install = pg::find_member_install(job.layout, job.inputs.configured_bin_dir);
   if (!install) return std::unexpected(install.error());
   net::Loop& loop = job.runner.loop();
   // The agent also omits the parameters that only the new version has.
@@ -93,53 +104,50 @@ Result<Column> start_kept_data(Job& job, const std::map<std::string, std::string
   for (const auto& [name, value] : backup::control_file_settings(*control))
     options->push_back(fmt::format("--{}={}", name, value));
   options->emplace_back("--hot_standby=on");
-  TrialServer server(job, *install, job.layout.data_dir, job.login("superuser").user);
-  return server.start(*options, job.order.text("access_rules"))
+  TrialServer server(job, *install, job.layout.data_dir, job.superuser.user);
+  return server.start(*options, job.inputs.access_rules)
       .and_then([&] { return check_kept_databases(server, install->major()); })
       .and_then([&](const Column& warnings) { return server.stop().transform([&] { return warnings; }); });
 }
 
 }  // namespace
 
-Answer rehearse_job(Job& job) {
-  if (auto room = job.check_room(kRoomForWal); !room) return backup::answer_of(room);
-  const auto as_primary = new_parameters(job), as_replica = new_parameters(job, "new_replica_parameters");
+Result<jobs::Warnings> rehearse_job(Job& job, const jobs::Rehearse& /*order*/) {
+  if (auto room = job.check_room(kRoomForWal); !room) return std::unexpected(room.error());
+  const auto as_primary = without_own_settings(job.inputs.new_parameters),
+             as_replica = without_own_settings(job.inputs.new_replica_parameters);
   auto warnings = as_replica == as_primary ? Result<Column>() : start_kept_data(job, as_replica);
   if (warnings) warnings = start_kept_data(job, as_primary);
-  return warnings.transform(warnings_json).transform_error([&](const Error& error) {
-    return Error{Errc::denied, fmt::format("PostgreSQL {} does not start with the kept data: {}",
-                                           pg::data_dir_major(job.layout.data_dir), error.text)};
-  });
+  if (warnings) return jobs::Warnings{*warnings};
+  return fail(Errc::denied, fmt::format("PostgreSQL {} does not start with the kept data: {}",
+                                        pg::data_dir_major(job.layout.data_dir), warnings.error().text));
 }
 
-Answer save_passwords_job(Job& job) {
-  const auto statements =
-      backup::read_password_statements(job, {job.login("superuser").user, job.login("replication").user,
-                                             job.login("rewind").user, "pgdba_pooler", "pgdba_monitor"});
-  if (!statements) return backup::answer_of(os::remove_durably(saved_passwords_file(job)));
-  const wire::JsonValue saved = wire::JsonValue().set("id", job.order.text("id")).set("statements", *statements);
-  return backup::answer_of(os::write_durably(saved_passwords_file(job), wire::format_json_value(saved)));
+Result<void> save_passwords_job(Job& job, const jobs::SavePasswords& order) {
+  const auto statements = backup::read_password_statements(
+      job, {job.superuser.user, job.replication.user, job.rewind.user, "pgdba_pooler", "pgdba_monitor"});
+  if (!statements) return os::remove_durably(saved_passwords_file(job));
+  return write_saved_passwords(job, {.id = order.id, .statements = *statements});
 }
 
 // The result replaces the statements, so that a repeated command cannot undo a later change of a password.
-Answer restore_passwords_job(Job& job) {
-  wire::JsonValue saved = os::read_file(saved_passwords_file(job)).and_then(wire::parse_json_value).value_or(nullptr);
-  if (saved.text("id") != job.order.text("id")) saved = nullptr;
-  if (!saved["warnings"].is_null()) return wire::JsonValue().set("warnings", saved["warnings"]);
+Result<jobs::Warnings> restore_passwords_job(Job& job, const jobs::RestorePasswords& order) {
+  auto saved =
+      os::read_file(saved_passwords_file(job)).and_then(wire::decode_text<SavedPasswords>).value_or(SavedPasswords());
+  if (saved.id != order.id) saved = {};
+  if (saved.warnings) return jobs::Warnings{*saved.warnings};
   const auto own_passwords = own_password_statements(job);
   if (!own_passwords) return std::unexpected(own_passwords.error());
   const SessionSettings settings = {
       {"log_statement", "none"}, {"log_min_error_statement", "panic"}, {"lock_timeout", "10s"}};
   const auto subscriptions = query(job, kSubscriptionWarnings, "template1");
   if (!subscriptions) return std::unexpected(subscriptions.error());
-  const std::string passwords = saved.text("statements", *own_passwords + backup::kRevertedPasswordsQuery);
+  const std::string passwords = saved.statements.value_or(*own_passwords + backup::kRevertedPasswordsQuery);
   auto warnings = query(job, fmt::format("{}; {}", kDisableSubscriptions, passwords), "template1", settings);
   if (!warnings) return std::unexpected(warnings.error());
   warnings->insert(warnings->end(), subscriptions->begin(), subscriptions->end());
-  wire::JsonValue result = warnings_json(*warnings);
-  result.set("id", job.order.text("id"));
-  return os::write_durably(saved_passwords_file(job), wire::format_json_value(result)).transform([&] {
-    return result;
+  return write_saved_passwords(job, {.id = order.id, .warnings = *warnings}).transform([&] {
+    return jobs::Warnings{*warnings};
   });
 }
 

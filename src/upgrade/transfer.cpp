@@ -15,25 +15,29 @@ constexpr size_t kRangesPerRequest = 2000;
 }  // namespace
 
 Result<void> check_source_reachable(Job& job) {
-  return Transfer::open(job).and_then(
-      [](Transfer transfer) { return transfer.send("/liveness", {}).transform([](const net::Response&) {}); });
+  return Transfer::open(job, job.inputs.leader_url, {}).and_then([](Transfer transfer) {
+    return transfer.send("/liveness", {}).transform([](const net::Response&) {});
+  });
 }
 
-Transfer::Transfer(Job& job, net::Url url, std::shared_ptr<net::TlsContext> tls)
-    : job_(job), url_(std::move(url)), client_(std::make_unique<net::HttpClient>(job.runner.loop(), std::move(tls))) {}
+Transfer::Transfer(Job& job, net::Url url, Secret token, std::shared_ptr<net::TlsContext> tls)
+    : job_(job),
+      url_(std::move(url)),
+      token_(std::move(token)),
+      client_(std::make_unique<net::HttpClient>(job.runner.loop(), std::move(tls))) {}
 
-Result<Transfer> Transfer::open(Job& job) {
-  auto url = net::parse_url(job.order.text("source_url"));
+Result<Transfer> Transfer::open(Job& job, const std::string& source_url, const Secret& token) {
+  auto url = net::parse_url(source_url);
   if (!url) return std::unexpected(url.error());
-  if (!url->tls) return Transfer(job, *url, nullptr);
-  const wire::JsonValue& given = job.order["tls"];
+  if (!url->tls) return Transfer(job, *url, token, nullptr);
+  const jobs::ClientTls& given = job.inputs.tls;
   net::TlsClientOptions options;
-  options.ca_file = given.text("cacert");
-  options.cert_file = given.text("certfile");
-  options.key_file = given.text("keyfile");
-  options.key_password = Secret(given.text("keyfile_password"));
-  options.verify = !given.boolean("insecure");
-  return net::TlsContext::client(options).transform([&](const auto& tls) { return Transfer(job, *url, tls); });
+  options.ca_file = given.cacert;
+  options.cert_file = given.certfile;
+  options.key_file = given.keyfile;
+  options.key_password = given.keyfile_password;
+  options.verify = !given.insecure;
+  return net::TlsContext::client(options).transform([&](const auto& tls) { return Transfer(job, *url, token, tls); });
 }
 
 Result<net::Response> Transfer::send(std::string_view path, net::Request request) {
@@ -47,13 +51,10 @@ Result<net::Response> Transfer::send(std::string_view path, net::Request request
 }
 
 Result<std::string> Transfer::fetch(const std::vector<Range>& ranges) {
-  wire::JsonValue list = wire::JsonValue::list();
-  for (const Range& range : ranges)
-    list.add(wire::JsonValue().set("path", range.path).set("offset", range.offset).set("length", range.length));
   net::Request request;
   request.method = "POST";
-  request.headers.emplace_back("Authorization", net::basic_auth("upgrade", Secret(job_.order.text("token"))));
-  request.body = wire::format_json_value(list, JsonStyle::compact);
+  request.headers.emplace_back("Authorization", net::basic_auth("upgrade", token_));
+  request.body = wire::format_json_value(wire::encode(ranges), JsonStyle::compact);
   auto response = send(wire::kUpgradeFilesPath, std::move(request));
   if (!response) return std::unexpected(response.error());
   if (response->status != 200)

@@ -11,7 +11,7 @@ Result<void> check_source_reachable(Job& job);
 
 class Transfer {
  public:
-  static Result<Transfer> open(Job& job);
+  static Result<Transfer> open(Job& job, const std::string& source_url, const Secret& token);
 
   Result<std::vector<ManifestEntry>> fetch_manifest();
   // Copies a file to the same path in this member's new data directory. It is complete only after flush().
@@ -21,15 +21,13 @@ class Transfer {
   Result<net::Response> send(std::string_view path, net::Request request);
 
  private:
-  struct Range {
-    std::string path;
-    uint64_t offset = 0, length = 0;
-  };
-  Transfer(Job& job, net::Url url, std::shared_ptr<net::TlsContext> tls);
+  using Range = jobs::FileRange;
+  Transfer(Job& job, net::Url url, Secret token, std::shared_ptr<net::TlsContext> tls);
   Result<std::string> fetch(const std::vector<Range>& ranges);
 
   Job& job_;
   net::Url url_;
+  Secret token_;
   std::unique_ptr<net::HttpClient> client_;
   std::vector<Range> batch_;
   uint64_t batch_bytes_ = 0;

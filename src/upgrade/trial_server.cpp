@@ -38,14 +38,15 @@ std::string startup_title(const std::string& data_dir) {
 }
 
 // The first line of the trial's pg_hba.conf is its own.
-std::string rule_named_by(const std::string& context, const std::string& access_rules) {
+std::optional<std::string> rule_named_by(const std::string& context, const std::string& access_rules) {
   const std::vector<std::string> words = split(context, ' '), rules = split(access_rules, '\n');
   const int64_t index = words.size() > 1 ? parse_int(words[1]).value_or(0) - 2 : -1;
-  if (index < 0 || index >= std::ssize(rules)) return context;
+  if (index < 0 || index >= std::ssize(rules)) return std::nullopt;
   return fmt::format("in the pg_hba rule \"{}\"", trim(rules[static_cast<size_t>(index)]));
 }
 
-std::string startup_errors(const std::string& log, const std::string& hba_file, const std::string& access_rules) {
+std::string startup_errors(const std::string& log, const std::string& hba_file, const std::string& access_rules,
+                           StartFault& fault) {
   constexpr std::array<std::string_view, 7> kRoutine = {"starting PostgreSQL",  "listening on",     "database system",
                                                         "contains errors",      "aborting startup", "could not load /",
                                                         "could not load pg_hba"};
@@ -55,7 +56,9 @@ std::string startup_errors(const std::string& log, const std::string& hba_file, 
     const std::string text(trim(colon == std::string::npos ? line : line.substr(colon + 3)));
     const auto contained = [&](std::string_view part) { return text.find(part) != std::string::npos; };
     if (text.empty() || std::ranges::any_of(kRoutine, contained)) continue;
-    errors.push_back(contained(hba_file) ? rule_named_by(text, access_rules) : text);
+    const auto rule = contained(hba_file) ? rule_named_by(text, access_rules) : std::nullopt;
+    if (rule) fault.in_access_rule = true;
+    errors.push_back(rule.value_or(text));
   }
   return join(errors, "; ").substr(0, 2000);
 }
@@ -78,6 +81,7 @@ TrialServer::~TrialServer() {
 }
 
 Result<void> TrialServer::start(const std::vector<std::string>& options, const std::string& access_rules) {
+  fault_ = {};
   if (!lock_) {
     auto lock = os::FileLock::take(job_.layout.in_run("u.lock"), 2min);
     if (!lock) return fail(Errc::conflict, "another trial start is in progress");
@@ -127,8 +131,8 @@ Result<void> TrialServer::check_log_directory(const std::vector<std::string>& op
   const auto fault = pg::find_directory_fault(
       job_.layout, {{"logging_collector", "on"}, {"log_directory", configured_value(options, "log_directory")}});
   if (!fault) return {};
-  return fail(Errc::invalid,
-              fmt::format("{} (parameter \"{}\")", fault->text.substr(fault->text.find(": ") + 2), fault->setting));
+  fault_.setting = fault->setting;
+  return fail(Errc::invalid, fmt::format("{} (parameter \"{}\")", fault->cause, fault->setting));
 }
 
 bool TrialServer::has_exited(Duration timeout) {
@@ -146,10 +150,10 @@ Result<void> TrialServer::wait_ready(const std::string& access_rules) {
     next_poll = loop.after(1s);
     if (std::exchange(title, startup_title(os::real_path(data_dir_))) != title) deadline = loop.after(kTrialStall);
     if (loop.now() > deadline)
-      return fail(Errc::timeout,
-                  "its startup makes no progress: " + startup_errors(process_->output(), hba_file_, access_rules));
+      return fail(Errc::timeout, "its startup makes no progress: " +
+                                     startup_errors(process_->output(), hba_file_, access_rules, fault_));
   }
-  const std::string errors = startup_errors(process_->output(), hba_file_, access_rules);
+  const std::string errors = startup_errors(process_->output(), hba_file_, access_rules, fault_);
   return fail(Errc::invalid,
               errors.empty() ? "postgres " + process_->status().value_or(net::ExitStatus()).describe() : errors);
 }
@@ -186,12 +190,9 @@ std::vector<std::string> TrialServer::client_options() const {
   return {"--host=" + socket_dir_, fmt::format("--port={}", kTrialPort), "--username=" + superuser_};
 }
 
-std::map<std::string, std::string> new_parameters(const Job& job, const char* field) {
-  std::map<std::string, std::string> out;
-  for (const auto& [name, value] : *job.order[field].as_object()) {
-    if (value.as_text() != nullptr && !pg::is_own_setting(name)) out[name] = *value.as_text();
-  }
-  return out;
+jobs::Parameters without_own_settings(jobs::Parameters parameters) {
+  std::erase_if(parameters, [](const auto& parameter) { return pg::is_own_setting(parameter.first); });
+  return parameters;
 }
 
 std::string base_configuration(const pg::Layout& layout) {

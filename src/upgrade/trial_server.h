@@ -16,6 +16,12 @@
 
 namespace pgdba::upgrade {
 
+// What pgdba itself knows about the cause of a failed start.
+struct StartFault {
+  std::string setting;
+  bool in_access_rule = false;
+};
+
 class TrialServer {
  public:
   TrialServer(Job& job, pg::Install install, std::string data_dir, std::string superuser);
@@ -26,6 +32,7 @@ class TrialServer {
   // Waits until it accepts connections. `access_rules` is the text of a pg_hba.conf, which is loaded but not applied to
   // the job's connections. Errc::invalid has PostgreSQL's messages.
   Result<void> start(const std::vector<std::string>& options, const std::string& access_rules = {});
+  [[nodiscard]] const StartFault& fault() const { return fault_; }  // of the last start
   Result<void> stop();
 
   // The value that a start with these options would give the parameter. Empty if the settings are invalid.
@@ -44,6 +51,7 @@ class TrialServer {
   Job& job_;
   pg::Install install_;
   std::string data_dir_, superuser_, socket_dir_, hba_file_;
+  StartFault fault_;
   std::optional<os::FileLock> lock_;
   std::unique_ptr<net::Process> process_;
 };
@@ -51,8 +59,8 @@ class TrialServer {
 // Writes the member's postgresql.conf with these parameters to `path`, and returns the options that select it.
 Result<std::vector<std::string>> write_member_settings(const Job& job, const std::string& path,
                                                        const std::map<std::string, std::string>& parameters);
-// The parameters that the member will have after the upgrade or the rollback.
-std::map<std::string, std::string> new_parameters(const Job& job, const char* field = "new_parameters");
+// Omits the settings that the agent controls.
+jobs::Parameters without_own_settings(jobs::Parameters parameters);
 // The file that the generated postgresql.conf includes.
 std::string base_configuration(const pg::Layout& layout);
 

@@ -86,25 +86,24 @@ std::string rejected_setting(const std::string& message, bool at_login) {
 }
 
 // Names the place whose value is in effect.
-std::string advice_on(const Job& job, const std::string& message, bool at_login) {
-  if (message.find("in the pg_hba rule") != std::string::npos) return "change the rule, and reload the configuration";
-  const std::string name = rejected_setting(message, at_login);
+std::string advice_on(const Job& job, const StartFault& fault, const std::string& message, bool at_login) {
+  if (fault.in_access_rule) return "change the rule, and reload the configuration";
+  const std::string name = fault.setting.empty() ? rejected_setting(message, at_login) : fault.setting;
   if (name.empty()) return "change the setting, or add --set NAME=VALUE";
   if (pg::read_auto_conf(job.layout).contains(name))
     return fmt::format("run ALTER SYSTEM RESET {} on this member", name);
-  if (!job.order["local_parameters"][name].is_null())
+  if (std::ranges::contains(job.inputs.local_parameters, name))
     return fmt::format("change {} in the configuration file of this member's agent, and reload it", name);
-  if (!job.order["new_parameters"][name].is_null()) return fmt::format("add --set {0}=null, or --set {0}=VALUE", name);
+  if (job.inputs.new_parameters.contains(name)) return fmt::format("add --set {0}=null, or --set {0}=VALUE", name);
   return fmt::format("change {} in {}, or in a file that it includes", name, base_configuration(job.layout));
 }
 
 Column overridden_changes(const Job& job) {
   Column warnings;
   const auto altered = pg::read_auto_conf(job.layout);
-  if (job.order["set"].as_object() == nullptr) return warnings;
-  for (const auto& [name, value] : *job.order["set"].as_object()) {
-    if (!altered.contains(name) && job.order["local_parameters"][name].is_null()) continue;
-    warnings.push_back(fmt::format("--set {} has no effect on {}, where {} overrides it", name, job.member.text("name"),
+  for (const auto& [name, value] : job.inputs.changes) {
+    if (!altered.contains(name) && !std::ranges::contains(job.inputs.local_parameters, name)) continue;
+    warnings.push_back(fmt::format("--set {} has no effect on {}, where {} overrides it", name, job.member.name,
                                    altered.contains(name) ? "ALTER SYSTEM" : "the agent's configuration file"));
   }
   return warnings;
@@ -113,7 +112,7 @@ Column overridden_changes(const Job& job) {
 // If the memory does not suffice for two servers, it is compared with the size of the machine instead.
 Result<void> start_with_member_settings(Job& job, const pg::Install& install, const std::string& directory,
                                         const std::map<std::string, std::string>& parameters, TrialServer& server,
-                                        Column& warnings) {
+                                        Column& warnings, StartFault& fault) {
   const Workspace work(job.layout);
   const std::string configuration = work.file("trial.conf");
   auto options = write_member_settings(job, configuration, parameters);
@@ -122,9 +121,14 @@ Result<void> start_with_member_settings(Job& job, const pg::Install& install, co
   resolve_outside_paths(job, configuration, *options);
   const auto rules = os::read_file(job.layout.live_hba_conf());
   if (!rules) return std::unexpected(rules.error());
+  const auto start = [&] {
+    auto started = server.start(*options, *rules);
+    fault = server.fault();
+    return started;
+  };
   const int64_t needed = parse_int(server.configured_value(*options, "shared_buffers")).value_or(0) * 8192;
   if (needed < spare_memory()) {
-    auto started = server.start(*options, *rules);
+    auto started = start();
     if (started || (started.error().text.find("shared memory") == std::string::npos &&
                     started.error().text.find("semaphores") == std::string::npos))
       return started;
@@ -137,23 +141,26 @@ Result<void> start_with_member_settings(Job& job, const pg::Install& install, co
     if (option.starts_with("--ssl_")) trial.inputs.parameters[option.substr(2, equals - 2)] = option.substr(equals + 1);
   }
   net::Loop& loop = job.runner.loop();
-  const auto fault = net::run_blocking(loop, pg::try_settings(loop, trial, loop.after(1min)), loop.after(2min));
-  if (!fault) return std::unexpected(fault.error());
-  if (const std::optional<pg::SettingFault>& found = *fault)
+  const auto tried = net::run_blocking(loop, pg::try_settings(loop, trial, loop.after(1min)), loop.after(2min));
+  if (!tried) return std::unexpected(tried.error());
+  if (const std::optional<pg::SettingFault>& found = *tried) {
+    fault = {found->setting};
     return fail(Errc::invalid, found->text + (found->setting.empty() ? "" : " (parameter \"" + found->setting + "\")"));
+  }
   warnings.push_back(fmt::format(
       "not checked on {}: whether PostgreSQL {} can allocate its shared memory, because a second server with {} of "
       "shared_buffers does not fit",
-      job.member.text("name"), install.major(), human_bytes(static_cast<uint64_t>(needed))));
+      job.member.name, install.major(), human_bytes(static_cast<uint64_t>(needed))));
   options->insert(options->end(), {"--shared_buffers=16MB", "--huge_pages=off"});
-  return server.start(*options, *rules);
+  return start();
 }
 
 Result<void> try_replica_start(Job& job, const pg::Install& install, const std::string& directory, TrialServer& server,
                                Column& warnings) {
-  const auto parameters = new_parameters(job, "new_replica_parameters");
-  if (parameters == new_parameters(job)) return {};
-  auto started = start_with_member_settings(job, install, directory, parameters, server, warnings);
+  const auto parameters = without_own_settings(job.inputs.new_replica_parameters);
+  if (parameters == without_own_settings(job.inputs.new_parameters)) return {};
+  StartFault fault;
+  auto started = start_with_member_settings(job, install, directory, parameters, server, warnings, fault);
   if (started) started = server.query("SELECT 1").and_then([&](const net::Rows&) { return server.stop(); });
   if (started) return {};
   return fail(
@@ -176,7 +183,9 @@ Result<Column> try_member_start(Job& job, const pg::Install& install) {
   if (auto created = create_trial_directory(work, directory); !created) return std::unexpected(created.error());
   Column warnings = overridden_changes(job);
   TrialServer server(job, install, directory, bootstrap_superuser(work));
-  auto started = start_with_member_settings(job, install, directory, new_parameters(job), server, warnings);
+  StartFault fault;
+  auto started = start_with_member_settings(job, install, directory, without_own_settings(job.inputs.new_parameters),
+                                            server, warnings, fault);
   const bool running = started.has_value();
   if (running) started = server.query("SELECT 1").transform([](const net::Rows&) {});
   if (!started) {
@@ -184,7 +193,7 @@ Result<Column> try_member_start(Job& job, const pg::Install& install) {
     if (const size_t file = cause.find(" in file \"" + work.root); file != std::string::npos)
       cause.erase(file, cause.find(';', file) - file);
     return fail(Errc::denied, fmt::format("PostgreSQL {} does not start with the current settings: {}; {}",
-                                          install.major(), cause, advice_on(job, cause, running)));
+                                          install.major(), cause, advice_on(job, fault, cause, running)));
   }
   const SessionSettings settings = {{"plpgsql.check_asserts", "on"}, {"search_path", "pg_catalog"}};
   // An ordinary role must not be able to prevent the upgrade.

@@ -46,6 +46,7 @@ JsonValue json_of(const Upgrade& record) {
   out.set("checkpoint", format_lsn(record.checkpoint)).set("stopped_at", format_utc(record.stopped_at));
   out.set("source_url", record.source_url).set("token", record.token);
   out.set("patch", record.patch).set("undo_patch", record.undo_patch);
+  if (record.blocked_by_clients) out.set("blocked_by_clients", true);
   return out.set("error", record.error).set("completed", record.completed);
 }
 
@@ -79,6 +80,7 @@ Result<Upgrade> upgrade_of(const JsonValue& json) {
   out.patch = json.text("patch");
   out.undo_patch = json.text("undo_patch");
   out.error = json.text("error");
+  out.blocked_by_clients = json.boolean("blocked_by_clients");
   out.completed = json.boolean("completed");
   if (!out.members.contains(out.source) || (!out.kept.empty() && !out.members.contains(out.kept)))
     return fail(Errc::invalid, "the upgrade record names an unknown member");

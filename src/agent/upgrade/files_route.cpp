@@ -4,23 +4,21 @@
 #include <unistd.h>
 
 #include "os/files.h"
-#include "wire/upgrade_json.h"
+#include "wire/upgrade_jobs.h"
 
 namespace pgdba::agent {
 
 namespace {
 
 Result<std::string> read_upgrade_ranges(const std::string& directory, const std::string& request) {
-  const wire::JsonValue ranges = wire::parse_json_value(request).value_or(nullptr);
-  if (ranges.as_list() == nullptr) return fail(Errc::invalid, "the request is not a list");
+  const auto ranges = wire::decode_text<std::vector<wire::jobs::FileRange>>(request);
+  if (!ranges) return std::unexpected(ranges.error());
   std::string out;
-  for (const wire::JsonValue& range : *ranges.as_list()) {
-    const std::string path = range.text("path");
-    const auto length = static_cast<uint64_t>(range.integer("length"));
+  for (const auto& [path, offset, length] : *ranges) {
     const bool served = path == "manifest" || (path.starts_with("data/") && path.find("..") == std::string::npos);
     if (!served || length > wire::kUpgradeFileBytes - out.size()) return fail(Errc::invalid, "invalid range");
     const os::Fd file(::open((directory + path).c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
-    if (!file || ::lseek(file.get(), range.integer("offset"), SEEK_SET) < 0 ||
+    if (!file || ::lseek(file.get(), static_cast<off_t>(offset), SEEK_SET) < 0 ||
         !os::read_up_to(file, out.size() + length, out))
       return os::fail_errno(Errc::unavailable, path);
   }

@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include <set>
+#include <variant>
 
 #include "agent/rest/access.h"
 #include "agent/rest/api.h"
@@ -13,47 +13,47 @@
 namespace pgdba::agent {
 
 using wire::JsonValue;
+namespace jobs = wire::jobs;
+
+namespace {
+
+std::unexpected<Error> upgrade_has_changed() {
+  return fail(Errc::denied, "the state of the upgrade has changed; repeat the command");
+}
+
+}  // namespace
 
 Task<net::Response> UpgradeApi::answer(const net::Request& request, const net::PeerAddress& peer) {
   if (request.target == wire::kUpgradeFilesPath)
     co_return co_await answer_upgrade_files(loop_, request, driver_.record(), local_.settings().layout);
   if (auto refusal = rest::refuse(request, peer, node_.settings().restapi, node_.cluster()))
     co_return std::move(*refusal);
-  Result<JsonValue> report = fail(Errc::conflict, "another command has replaced this job");
+  Result<Report> report = fail(Errc::conflict, "another command has replaced this job");
   if (request.method == "POST") {
     JsonValue order = wire::parse_json_value(request.body).value_or(nullptr);
-    if (order.text("job") != "state")
-      log::info("rest", "upgrade step {} requested from {}", log::quoted(order.text("job")), peer.ip);
+    if (jobs::name_of_order(order) != jobs::ReadUpgrade::kJob)
+      log::info("rest", "upgrade step {} requested from {}", log::quoted(jobs::name_of_order(order)), peer.ip);
     report = co_await perform(std::move(order));
   } else if (const auto job = job_; job && request.target.ends_with(job_id_)) {
     report = co_await job->report(loop_.after(400ms));
   }
-  if (!report)
-    report = JsonValue().set("error", report.error().text).set("refused", report.error().code == Errc::denied);
-  co_return rest::json_response(wire::format_json_value(*report, JsonStyle::compact));
+  if (!report) report = jobs::report_of(report.error());
+  co_return rest::json_response(wire::format_json_value(wire::encode(*report), JsonStyle::compact));
 }
 
-Task<Result<JsonValue>> UpgradeApi::perform(JsonValue order) {
-  const std::string kind = order.text("job");
-  static const std::set<std::string_view> kJobs = {"check",    "prepare",        "drop_stanza",      "analyze",
-                                                   "rehearse", "save_passwords", "restore_passwords"};
-  if (kJobs.contains(kind)) co_return start_job(std::move(order));
-  if (kind != "state") {
-    auto write = kind == "start" ? announcement(order) : amendment(order);
-    if (!write) co_return std::unexpected(write.error());
-    if (auto written = co_await driver_.write(std::move(*write)); !written) co_return std::unexpected(written.error());
+Task<Result<UpgradeApi::Report>> UpgradeApi::perform(JsonValue json) {
+  auto action = jobs::decode_any_order<jobs::UpgradeOrder>(json).and_then([this](const jobs::UpgradeOrder& order) {
+    return std::visit([this](const auto& one) { return act(one); }, order);
+  });
+  if (!action) co_return std::unexpected(action.error());
+  if (action->job_id) co_return Report{.id = action->job_id};
+  if (action->write) {
+    if (auto written = co_await driver_.write(std::move(*action->write)); !written)
+      co_return std::unexpected(written.error());
   }
-  co_return JsonValue().set("result", state(order));
-}
-
-// A request with the upgrade's `id` shows that the command is still waiting for it.
-JsonValue UpgradeApi::state(const JsonValue& order) {
-  JsonValue out = JsonValue::object();
-  if (const model::Upgrade* record = driver_.record()) {
-    if (order.text("id") == record->id) driver_.note_command();
-    out.set("record", wire::json_of(*record).set("token", nullptr));
-  }
-  return out;
+  jobs::UpgradeState state;
+  if (const model::Upgrade* record = driver_.record()) state.record.emplace(*record).token.clear();
+  co_return Report{.result = wire::encode(state)};
 }
 
 Result<void> UpgradeApi::check_cluster() const {
@@ -72,39 +72,69 @@ Result<void> UpgradeApi::check_cluster() const {
   return {};
 }
 
-Result<JsonValue> UpgradeApi::start_job(JsonValue order) {
-  const model::ClusterView& cluster = *node_.cluster();
-  const std::string kind = order.text("job");
+bool UpgradeApi::is_in(const std::string& id, model::Upgrade::Phase phase) const {
   const model::Upgrade* record = driver_.record();
-  const auto is_in = [&](model::Upgrade::Phase phase) {
-    return record != nullptr && record->id == order.text("id") && record->phase == phase;
-  };
-  if (kind == "rehearse" || kind == "save_passwords") {
-    if (!is_in(model::Upgrade::Phase::upgraded) || !driver_.has_old_data())
-      return fail(Errc::denied, "it no longer has the data of the old version");
-    order.set("undo_patch", record->undo_patch);
-  } else if (kind == "restore_passwords") {
-    if (!is_in(model::Upgrade::Phase::reverted)) return fail(Errc::denied, "the rollback is not committed");
-  } else if (kind != "analyze") {
-    if (auto good = check_cluster(); !good) return std::unexpected(good.error());
-    std::vector<std::string> slots;
-    for (const auto& [name, member] : cluster.members) {
-      slots.push_back(model::slot_name(name));
-      if (cluster.leader && cluster.leader->value == name) order.set("source_url", member.value.api_url);
-    }
-    order.set("member_slots", fmt::format("{}", fmt::join(slots, ",")));
-  }
+  return record != nullptr && record->id == id && record->phase == phase;
+}
+
+Result<void> UpgradeApi::check_old_data(const std::string& id) const {
+  if (is_in(id, model::Upgrade::Phase::upgraded) && driver_.has_old_data()) return {};
+  return fail(Errc::denied, "it no longer has the data of the old version");
+}
+
+Result<model::Upgrade> UpgradeApi::committed(const std::string& id) const {
+  const model::Upgrade* record = driver_.record();
+  if (record == nullptr || record->id != id || !record->on_new_version()) return upgrade_has_changed();
+  return *record;
+}
+
+Result<UpgradeApi::Action> UpgradeApi::start_job(JsonValue order, const PlannedSettings& planned) {
   if (job_) (void)job_->process->signal(SIGKILL);
-  auto started = driver_.jobs().start_process(std::move(order));
+  auto started = driver_.jobs().start_process(std::move(order), planned);
   if (!started) return std::unexpected(started.error());
   job_ = std::move(*started);
   job_id_ = unguessable_job_id();
-  return JsonValue().set("id", job_id_);
+  return Action{.job_id = job_id_};
 }
 
-Result<ha::UpgradeWrite> UpgradeApi::announcement(const JsonValue& order) const {
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::CheckUpgrade& order) {
+  return check_cluster().and_then([&] { return start_job(encode_order(order), {.changes = order.set}); });
+}
+
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::PrepareUpgrade& order) {
+  return check_cluster().and_then([&] { return start_job(encode_order(order), {.changes = order.set}); });
+}
+
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::DropStanza& order) {
+  return check_cluster().and_then([&] { return start_job(encode_order(order)); });
+}
+
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::Analyze& order) {
+  return start_job(encode_order(order));
+}
+
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::Rehearse& order) {
+  return check_old_data(order.id).and_then(
+      [&] { return start_job(encode_order(order), {.undo_patch = driver_.record()->undo_patch}); });
+}
+
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::SavePasswords& order) {
+  return check_old_data(order.id).and_then([&] { return start_job(encode_order(order)); });
+}
+
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::RestorePasswords& order) {
+  if (!is_in(order.id, model::Upgrade::Phase::reverted)) return fail(Errc::denied, "the rollback is not committed");
+  return start_job(encode_order(order));
+}
+
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::ReadUpgrade& order) {
+  if (driver_.record() != nullptr && order.id == driver_.record()->id) driver_.note_command();
+  return Action();
+}
+
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::StartUpgrade& order) {
   const model::ClusterView& cluster = *node_.cluster();
-  auto record = check_cluster().and_then([&] { return wire::upgrade_of(order["record"]); });
+  auto record = check_cluster().transform([&] { return order.record; });
   if (!record) return std::unexpected(record.error());
   if (!node_.believes_leader() || record->source != node_.settings().name || !cluster.initialize ||
       !std::ranges::equal(cluster.members, record->members,
@@ -119,29 +149,37 @@ Result<ha::UpgradeWrite> UpgradeApi::announcement(const JsonValue& order) const 
   record->old_system = cluster.initialize->value;
   record->source_url = cluster.members.at(record->source).value.api_url;
   record->token = unguessable_job_id();
-  return ha::Upgrader::announce(std::move(*record), cluster);
+  return Action{.write = ha::Upgrader::announce(std::move(*record), cluster)};
 }
 
-Result<ha::UpgradeWrite> UpgradeApi::amendment(const JsonValue& order) const {
-  using Phase = model::Upgrade::Phase;
-  const model::Upgrade* current = driver_.record();
-  const std::string kind = order.text("job");
-  if (current == nullptr || current->id != order.text("id") ||
-      !(kind == "cancel" ? current->phase == Phase::reverting : current->on_new_version()))
-    return fail(Errc::denied, "the state of the upgrade has changed; repeat the command");
-  ha::UpgradeWrite write{*current};
-  if (kind == "completed") {
-    write.record.completed = true;
-  } else if (kind == "finish" || kind == "cancel") {
-    write.record.phase = Phase::finished;
-  } else if (kind == "rollback") {
-    if (current->phase != Phase::upgraded || current->kept != node_.settings().name || !driver_.has_old_data())
-      return fail(Errc::denied, "it no longer has the data of the old version");
-    return ha::Upgrader::request_rollback(*current, *node_.cluster());
-  } else {
-    return fail(Errc::denied, "unrecognized request");
-  }
-  return write;
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::CompleteUpgrade& order) {
+  return committed(order.id).transform([](model::Upgrade record) {
+    record.completed = true;
+    return Action{.write = ha::UpgradeWrite{std::move(record)}};
+  });
+}
+
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::FinishUpgrade& order) {
+  return committed(order.id).transform([](model::Upgrade record) {
+    record.phase = model::Upgrade::Phase::finished;
+    return Action{.write = ha::UpgradeWrite{std::move(record)}};
+  });
+}
+
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::RollBack& order) {
+  const auto record = committed(order.id);
+  if (!record) return std::unexpected(record.error());
+  if (record->phase != model::Upgrade::Phase::upgraded || record->kept != node_.settings().name ||
+      !driver_.has_old_data())
+    return fail(Errc::denied, "it no longer has the data of the old version");
+  return Action{.write = ha::Upgrader::request_rollback(*record, *node_.cluster())};
+}
+
+Result<UpgradeApi::Action> UpgradeApi::act(const jobs::CancelRollback& order) {
+  if (!is_in(order.id, model::Upgrade::Phase::reverting)) return upgrade_has_changed();
+  ha::UpgradeWrite write{*driver_.record()};
+  write.record.phase = model::Upgrade::Phase::finished;
+  return Action{.write = std::move(write)};
 }
 
 }  // namespace pgdba::agent

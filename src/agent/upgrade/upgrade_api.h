@@ -3,7 +3,7 @@
 
 #include "agent/upgrade/upgrade_driver.h"
 #include "net/http_server.h"
-#include "wire/upgrade_json.h"
+#include "wire/upgrade_jobs.h"
 
 namespace pgdba::agent {
 
@@ -16,12 +16,33 @@ class UpgradeApi {
   Task<net::Response> answer(const net::Request& request, const net::PeerAddress& peer);
 
  private:
-  Task<Result<wire::JsonValue>> perform(wire::JsonValue order);
-  wire::JsonValue state(const wire::JsonValue& order);
-  Result<wire::JsonValue> start_job(wire::JsonValue order);
+  using Report = wire::jobs::Report;
+  // A process that has started, or a change of the record, or neither.
+  struct Action {
+    std::optional<std::string> job_id{};
+    std::optional<ha::UpgradeWrite> write{};
+  };
+
+  Task<Result<Report>> perform(wire::JsonValue json);
+  Result<Action> act(const wire::jobs::CheckUpgrade& order);
+  Result<Action> act(const wire::jobs::PrepareUpgrade& order);
+  Result<Action> act(const wire::jobs::DropStanza& order);
+  Result<Action> act(const wire::jobs::Analyze& order);
+  Result<Action> act(const wire::jobs::Rehearse& order);
+  Result<Action> act(const wire::jobs::SavePasswords& order);
+  Result<Action> act(const wire::jobs::RestorePasswords& order);
+  Result<Action> act(const wire::jobs::ReadUpgrade& order);
+  Result<Action> act(const wire::jobs::StartUpgrade& order);
+  Result<Action> act(const wire::jobs::CompleteUpgrade& order);
+  Result<Action> act(const wire::jobs::FinishUpgrade& order);
+  Result<Action> act(const wire::jobs::RollBack& order);
+  Result<Action> act(const wire::jobs::CancelRollback& order);
+  Result<Action> start_job(wire::JsonValue order, const PlannedSettings& planned = {});
   [[nodiscard]] Result<void> check_cluster() const;
-  [[nodiscard]] Result<ha::UpgradeWrite> announcement(const wire::JsonValue& order) const;
-  [[nodiscard]] Result<ha::UpgradeWrite> amendment(const wire::JsonValue& order) const;
+  [[nodiscard]] Result<void> check_old_data(const std::string& id) const;
+  [[nodiscard]] bool is_in(const std::string& id, model::Upgrade::Phase phase) const;
+  // The record, if it is that of a committed upgrade with this ID.
+  [[nodiscard]] Result<model::Upgrade> committed(const std::string& id) const;
 
   net::Loop& loop_;
   rest::Node& node_;

@@ -121,6 +121,7 @@ Task<void> UpgradeDriver::step() {
       pg.answers && std::ranges::count(pg.answers->replication, "streaming", &model::ReplicationRow::state) > 0;
   ha::UpgradeDecision decision = upgrader_.step(view_);
   if (std::exchange(state_, decision.state) != decision.state && !state_.empty()) log::info("upgrade", "{}", state_);
+  summary_ = decision.summary.empty() ? state_ : decision.summary;
   const model::Revision revision = view_.cluster->revision;
   if (decision.job) {
     // After the decision, a job depends only on the member's own mark.
@@ -198,7 +199,7 @@ void UpgradeDriver::describe(wire::NodeStatus& status) const {
     status.role = model::Role::replica;
     own.situation_name = kept ? wire::kKeptBack : wire::kUpgrading;
     own.failure = state_;
-    own.situation = state_.substr(0, state_.find(", so "));
+    own.situation = summary_;
     if (const auto& config = view_.cluster->config) own.config_revision = config->mod;
   } else if (record_ && record_->on_new_version() && !record_->completed && node_.believes_leader()) {
     own.warnings.push_back(fmt::format(

@@ -45,7 +45,7 @@ class UpgradeDriver {
   ha::Upgrader upgrader_;
   net::Event wake_;
   ha::UpgradeView view_;
-  std::string record_json_, state_;
+  std::string record_json_, state_, summary_;
   std::optional<model::Upgrade> record_;
   net::Job job_;
   bool suspended_ = false, data_replaced_ = false, workspace_was_in_use_ = true;

@@ -16,22 +16,25 @@
 
 namespace pgdba::agent {
 
+namespace jobs = wire::jobs;
+
 namespace {
 
 // `changes` apply to postgresql.parameters of the cluster, so they yield to the role's and the member's own values.
-wire::JsonValue role_parameters(const pg::FileInputs& common, const char* role, const conf::AgentSettings& settings,
-                                const wire::JsonValue& changes) {
+jobs::Parameters role_parameters(const pg::FileInputs& common, const char* role, const conf::AgentSettings& settings,
+                                 const jobs::ParameterChanges& changes) {
   const pg::FileInputs inputs = pg::inputs_for_role(common, role);
-  wire::JsonValue out = wire::JsonValue::object();
+  jobs::Parameters out;
   for (const auto* group : {&inputs.parameters, &inputs.recovery}) {
-    for (const auto& [name, value] : *group) out.set(name, value);
+    for (const auto& [name, value] : *group) out[name] = value;
   }
-  if (changes.as_object() == nullptr) return out;
-  for (const auto& [name, value] : *changes.as_object()) {
+  for (const auto& [name, value] : changes) {
     const auto own = inputs.parameters.find(name), shared = common.parameters.find(name);
     const bool overridden =
         own != inputs.parameters.end() && (shared == common.parameters.end() || shared->second != own->second);
-    if (!overridden && !settings.postgresql.parameters.contains(name)) out.set(name, value);
+    if (overridden || settings.postgresql.parameters.contains(name)) continue;
+    out.erase(name);
+    if (value) out[name] = *value;
   }
   return out;
 }
@@ -40,6 +43,8 @@ wire::JsonValue role_parameters(const pg::FileInputs& common, const char* role, 
 
 Task<ha::UpgradeJobResult> UpgradeJobs::run(ha::UpgradeJob job, model::Upgrade record) {
   using ha::UpgradeJob;
+  const auto member = record.members.find(node_.settings().name);
+  const std::string bin_dir = member != record.members.end() ? member->second.bin_dir : "";
   Result<void> done;
   switch (job) {
     case UpgradeJob::stop: co_return co_await stop(model::ControlState::shut_down);
@@ -47,13 +52,19 @@ Task<ha::UpgradeJobResult> UpgradeJobs::run(ha::UpgradeJob job, model::Upgrade r
       co_await await_replay(record.checkpoint);
       co_return co_await stop(model::ControlState::shut_down_in_recovery);
     case UpgradeJob::checkpoint: done = co_await local_.server().checkpoint(loop_.after(1min)); break;
-    case UpgradeJob::convert: done = co_await run_process("convert", record); break;
-    case UpgradeJob::link: done = co_await run_process("link", record); break;
-    case UpgradeJob::undo: done = co_await run_process("undo", record); break;
-    case UpgradeJob::install: done = co_await run_process("install", record); break;
-    case UpgradeJob::clean: done = co_await run_process("clean", record); break;
-    case UpgradeJob::rehearse: done = co_await run_process("rehearse", record); break;
-    case UpgradeJob::restore_passwords: done = co_await run_process("restore_passwords", record, 5s); break;
+    case UpgradeJob::convert:
+      done = co_await run_order(jobs::Convert{record.id, record.to, bin_dir, record.new_system});
+      break;
+    case UpgradeJob::link:
+      done = co_await run_order(jobs::Link{record.id, record.to, record.source_url, Secret(record.token)});
+      break;
+    case UpgradeJob::undo: done = co_await run_order(jobs::Undo{record.id, record.to}); break;
+    case UpgradeJob::install: done = co_await run_order(jobs::Install{record.to, bin_dir}); break;
+    case UpgradeJob::clean: done = co_await run_order(jobs::Clean{record.from}); break;
+    case UpgradeJob::rehearse:
+      done = co_await run_order(jobs::Rehearse{record.id}, {.undo_patch = record.undo_patch});
+      break;
+    case UpgradeJob::restore_passwords: done = co_await run_order(jobs::RestorePasswords{record.id}, {}, 5s); break;
     case UpgradeJob::verify_primary: done = co_await verify_primary(); break;
     case UpgradeJob::discard: done = co_await discard(record); break;
   }
@@ -62,29 +73,38 @@ Task<ha::UpgradeJobResult> UpgradeJobs::run(ha::UpgradeJob job, model::Upgrade r
   co_return result;
 }
 
-Result<std::shared_ptr<BackupJob>> UpgradeJobs::start_process(wire::JsonValue order) {
+Result<std::shared_ptr<BackupJob>> UpgradeJobs::start_process(wire::JsonValue order, const PlannedSettings& planned) {
   const conf::AgentSettings& settings = node_.settings();
-  wire::JsonValue local_parameters, tls;
-  const auto wanted =
-      order.text("job") == "rehearse" ? inputs_after_rollback(order.text("undo_patch")) : local_.server().inputs();
+  const model::ClusterView& cluster = *node_.cluster();
+  const auto wanted = planned.undo_patch ? inputs_after_rollback(*planned.undo_patch) : local_.server().inputs();
   if (!wanted) return std::unexpected(wanted.error());
-  const pg::FileInputs inputs = pg::inputs_for_role(*wanted, "primary");
-  if (order.text("job") == "rehearse")
-    order.set("access_rules",
-              pg::render_hba(local_.settings(), inputs.pg_hba, false, "", local_.install().major()).text);
-  for (const auto& [name, value] : settings.postgresql.parameters) local_parameters.set(name, true);
-  order.set("local_parameters", std::move(local_parameters)).set("config_dir", local_.settings().config_dir);
-  order.set("configured_bin_dir", local_.settings().bin_dir);
-  const wire::JsonValue changes = order["set"];
-  order.set("parameters", role_parameters(*wanted, "primary", settings, nullptr));
-  order.set("new_parameters", role_parameters(*wanted, "primary", settings, changes));
-  order.set("new_replica_parameters", role_parameters(*wanted, "replica", settings, changes));
+  jobs::UpgradeInputs inputs;
+  inputs.config_dir = local_.settings().config_dir;
+  inputs.configured_bin_dir = local_.settings().bin_dir;
   const conf::CtlSettings& ctl = settings.ctl;
-  tls.set("cacert", ctl.cacert.empty() ? settings.restapi.cafile : ctl.cacert).set("insecure", ctl.insecure);
-  tls.set("certfile", ctl.certfile).set("keyfile", ctl.keyfile).set("keyfile_password", ctl.keyfile_password.reveal());
-  order.set("tls", std::move(tls));
-  const wire::JsonValue config = wire::parse_json_value(node_.cluster()->config_json).value_or(nullptr);
-  return BackupJobs(loop_, node_, local_, "upgrade-job").start(order, config[wire::kBackupKey]);
+  inputs.tls = {.cacert = ctl.cacert.empty() ? settings.restapi.cafile : ctl.cacert,
+                .certfile = ctl.certfile,
+                .keyfile = ctl.keyfile,
+                .keyfile_password = ctl.keyfile_password,
+                .insecure = ctl.insecure};
+  for (const auto& [name, member] : cluster.members) {
+    inputs.member_slots.push_back(model::slot_name(name));
+    if (cluster.leader && cluster.leader->value == name) inputs.leader_url = member.value.api_url;
+  }
+  inputs.changes = planned.changes;
+  for (const auto& [name, value] : settings.postgresql.parameters) inputs.local_parameters.push_back(name);
+  inputs.parameters = role_parameters(*wanted, "primary", settings, {});
+  inputs.new_parameters = role_parameters(*wanted, "primary", settings, planned.changes);
+  inputs.new_replica_parameters = role_parameters(*wanted, "replica", settings, planned.changes);
+  if (planned.undo_patch) {
+    const pg::FileInputs primary = pg::inputs_for_role(*wanted, "primary");
+    inputs.access_rules = pg::render_hba(local_.settings(), primary.pg_hba, false, "", local_.install().major()).text;
+  }
+  const wire::JsonValue config = wire::parse_json_value(cluster.config_json).value_or(nullptr);
+  BackupJobs processes(loop_, node_, local_, "upgrade-job");
+  return processes.start({std::move(order),
+                          processes.describe_member(wire::parse_backup_plan(config[wire::kBackupKey])),
+                          wire::encode(inputs)});
 }
 
 Result<pg::FileInputs> UpgradeJobs::inputs_after_rollback(const std::string& undo_patch) const {
@@ -116,14 +136,12 @@ Task<Result<void>> UpgradeJobs::verify_primary() {
   co_return Result<void>();
 }
 
-Task<Result<void>> UpgradeJobs::run_process(const char* name, const model::Upgrade& record, Duration timeout) {
-  wire::JsonValue order = wire::json_of(record);
-  const std::string bin_dir = order["members"][node_.settings().name].text("bin_dir");
-  const auto job = start_process(order.set("job", name).set("bin_dir", bin_dir));
+Task<Result<void>> UpgradeJobs::run_process(wire::JsonValue order, PlannedSettings planned, Duration timeout) {
+  const auto job = start_process(std::move(order), planned);
   if (!job) co_return std::unexpected(job.error());
-  const wire::JsonValue report = co_await (*job)->report(loop_.after(timeout));
-  for (const wire::JsonValue& line : *report["said"].as_list()) log::info("upgrade", "{}", *line.as_text());
-  if (report["result"].is_null()) co_return fail(Errc::unavailable, report.text("error", "timed out"));
+  const jobs::Report report = co_await (*job)->report(loop_.after(timeout));
+  for (const std::string& line : report.said.value_or(std::vector<std::string>())) log::info("upgrade", "{}", line);
+  if (!report.result) co_return fail(Errc::unavailable, report.error.value_or("timed out"));
   co_return Result<void>();
 }
 

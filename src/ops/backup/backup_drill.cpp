@@ -15,14 +15,14 @@ namespace pgdba::ops {
 namespace {
 
 // On a replica, which has less to do; on the next member if one is lost.
-Outcome<wire::JsonValue> drill_somewhere(const BackupSite& site, const wire::JsonValue& xid) {
+Outcome<jobs::DrillPassed> drill_somewhere(const BackupSite& site, int64_t xid) {
   Sight status = site.action->look_again(2s);
   std::ranges::stable_partition(status.members,
                                 [&](const MemberSight& member) { return status.leader != member.name; });
-  Outcome<wire::JsonValue> done = give_up(Exit::unreachable, "no member is reachable", site.action->status_command());
+  Outcome<jobs::DrillPassed> done = give_up(Exit::unreachable, "no member is reachable", site.action->status_command());
   for (const MemberSight& member : status.members) {
     if (!member.status) continue;
-    done = site.run(member, job("drill").set("xid", xid));
+    done = site.run(member, jobs::Drill{xid});
     if (done || done.error().exit != Exit::unreachable) break;
     site.action->context.progress.phase(done.error().text);
   }
@@ -37,27 +37,27 @@ Done backup_drill(Context& context, const BackupOptions& options) {
   if (auto primary = require_primary(*site->action, "run a restore test"); !primary)
     return std::unexpected(primary.error());
   context.progress.restart_clock();
-  auto done = site->run_on_leader(job("flush"));
-  if (done) done = drill_somewhere(*site, (*done)["xid"]);
+  auto done = site->run_on_leader(jobs::Flush()).and_then([&](const jobs::Flushed& flushed) {
+    return drill_somewhere(*site, flushed.xid);
+  });
   // Every member records the result, since any may become the leader. A drill that did not run has no result.
-  wire::JsonValue note = job("drilled");
-  if (done || done.error().exit == Exit::failed) note.set("ok", done.has_value());
+  jobs::RecordDrill note;
+  if (done || done.error().exit == Exit::failed) note.ok = done.has_value();
   site->action->before = site->action->look_again(2s);
-  const wire::JsonValue earlier = leader_backup_status(site->action->before)["drill"];
-  const auto shows_drill = [&](const wire::JsonValue& status) {
-    return status["drill"] != earlier && status["drill"]["ok"] == note["ok"];
+  const auto earlier = leader_backup_status(site->action->before).value_or(jobs::BackupFigures()).drill;
+  const auto shows_drill = [&](const jobs::BackupFigures& status) {
+    return status.drill && status.drill != earlier && status.drill->ok == note.ok;
   };
   if (auto noted = site->run_on_all(note); !noted)
     context.progress.warn("could not record this restore test for `status`: " + noted.error().text);
-  else if (!note["ok"].is_null())
+  else if (note.ok.has_value())
     site->wait_for_status(shows_drill);
   if (!done && done.error().exit == Exit::failed && done.error().next.empty())
     done.error().next =
         fmt::format("pgdba backup{} --full   takes a backup that does not depend on older ones", site->flag());
   if (!done) return std::unexpected(done.error());
-  context.progress.say(fmt::format("{} passed the restore test: {}, checked in {}", done->text("label"),
-                                   human_bytes(static_cast<uint64_t>(done->integer("bytes"))),
-                                   human_seconds(context.progress.elapsed_seconds())));
+  context.progress.say(fmt::format("{} passed the restore test: {}, checked in {}", done->label,
+                                   human_bytes(done->bytes), human_seconds(context.progress.elapsed_seconds())));
   return Exit::done;
 }
 

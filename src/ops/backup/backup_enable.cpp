@@ -127,7 +127,7 @@ Outcome<void> check_setup(const BackupSite& site, const Setup& setup) {
     return give_up(Exit::refused, fmt::format("backups of {} are already stored in {}", site.name(), site.plan->repo),
                    "pgdba backup disable" + site.flag());
   // While backups are enabled, other archive settings have no effect.
-  if (site.plan && site.plan->enabled) return site.run_on_all(job("examine", setup.repository));
+  if (site.plan && site.plan->enabled) return site.run_on_all(order_for<jobs::Examine>(setup.repository));
   if (const std::string library = site.config["postgresql"]["parameters"].text("archive_library"); !library.empty())
     return give_up(Exit::refused, fmt::format("{} already archives with archive_library = {}", site.name(), library),
                    fmt::format("pgdba cluster config set{} postgresql.parameters.archive_library=null", site.flag()));
@@ -140,12 +140,12 @@ Outcome<void> check_setup(const BackupSite& site, const Setup& setup) {
                                          "stops the existing archiving",
                                          site.flag()));
   }
-  return site.run_on_all(job("examine", setup.repository));
+  return site.run_on_all(order_for<jobs::Examine>(setup.repository));
 }
 
 // Retention must not delete existing backups unless the operator requests it.
 Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& repository) {
-  auto catalog = site.run(site.any_member(), job("catalog", repository)).transform(backup::catalog_of);
+  auto catalog = site.run(site.any_member(), order_for<jobs::ListBackups>(repository)).transform(backup::catalog_of);
   if (!catalog) return give_up(Exit::refused, catalog.error().text, "pgdba backup list --repo " + repository.plan.repo);
   repository.plan.keep = std::max<int64_t>(
       repository.plan.keep, std::ranges::count(catalog->stanza.backups, "full", &backup::Backup::type) + 1);
@@ -155,10 +155,11 @@ Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& rep
 // If the members had separate directories, each leader would hold only a part of the archive.
 Outcome<void> check_shared_directory(const BackupSite& site, const std::string& directory) {
   if (auto made = site.action->deployment->create_repository(directory); !made) return made;
-  wire::JsonValue mark = job("mark").set("folder", directory).set("word", backup::random_word());
-  if (auto put = site.run(site.any_member(), mark.set("step", "put")); !put) return std::unexpected(put.error());
-  auto seen = site.run_on_all(mark.set("step", "find"));
-  (void)site.run(site.any_member(), mark.set("step", "remove"));
+  using Step = jobs::Mark::Step;
+  const auto mark = [&, word = backup::random_word()](Step step) { return jobs::Mark{directory, word, step}; };
+  if (auto put = site.run(site.any_member(), mark(Step::put)); !put) return std::unexpected(put.error());
+  auto seen = site.run_on_all(mark(Step::find));
+  (void)site.run(site.any_member(), mark(Step::remove));
   return seen;
 }
 
@@ -181,7 +182,8 @@ void report_key(const Progress& progress, const Setup& setup) {
 // The cluster may replace a lost one whose backups have not been restored yet.
 void warn_of_earlier_backups(const Progress& progress, const BackupSite& site, const Setup& setup) {
   const backup::Repository& repository = setup.repository;
-  const auto catalog = site.run(site.any_member(), job("catalog", repository)).transform(backup::catalog_of);
+  const auto catalog =
+      site.run(site.any_member(), order_for<jobs::ListBackups>(repository)).transform(backup::catalog_of);
   if (!catalog) return progress.warn("could not check for earlier backups: " + catalog.error().text);
   if (catalog->earlier.empty()) return;
   progress.warn(
@@ -191,7 +193,7 @@ void warn_of_earlier_backups(const Progress& progress, const BackupSite& site, c
   const auto opens = [&](const std::string& stanza) {
     backup::Repository earlier = repository;
     earlier.plan.stanza = stanza;
-    return site.run(site.any_member(), job("catalog", earlier)).has_value();
+    return site.run(site.any_member(), order_for<jobs::ListBackups>(earlier)).has_value();
   };
   if (setup.given_key && std::ranges::none_of(catalog->earlier, opens))
     progress.warn(
@@ -202,7 +204,7 @@ void warn_of_earlier_backups(const Progress& progress, const BackupSite& site, c
 Outcome<void> archive_remaining_wal(Progress& progress, const BackupSite& site, bool force) {
   if (site.action->before.standby_cluster()) return {};
   progress.phase("archiving the newest WAL");
-  const auto archived = site.run_on_leader(job("flush"));
+  const auto archived = site.run_on_leader(jobs::Flush());
   if (archived) return {};
   const std::string problem = "the newest writes may not be archived: " + archived.error().text;
   if (!force)
@@ -226,7 +228,7 @@ wire::JsonValue with_progress(wire::JsonValue plan, const wire::JsonValue& unfin
 }
 
 Outcome<void> store_unfinished_plan(const BackupSite& site, const Setup& setup) {
-  if (auto kept = site.run_on_all(job("settle", setup.repository)); !kept) return kept;
+  if (auto kept = site.run_on_all(order_for<jobs::Settle>(setup.repository)); !kept) return kept;
   wire::BackupPlan plan = setup.repository.plan;
   plan.enabled = false;
   return site.patch_config(wire::JsonValue().set(wire::kBackupKey, with_progress(json_of(plan), true, setup.new_key)));
@@ -236,12 +238,13 @@ Outcome<void> begin_archiving(Progress& progress, const BackupSite& site, const 
   const wire::BackupPlan& plan = setup.repository.plan;
   if (auto shared = plan.in_s3() ? Outcome<void>() : check_shared_directory(site, plan.repo); !shared) return shared;
   if (auto stored = setup.new_stanza ? store_unfinished_plan(site, setup) : Outcome<void>(); !stored) return stored;
-  if (auto made = site.run(site.any_member(), job("create", setup.repository)); !made)
+  if (auto made = site.run(site.any_member(), order_for<jobs::CreateStanza>(setup.repository)); !made)
     return std::unexpected(made.error());
   report_key(progress, setup);
   if (!setup.takes_over && (!site.plan || site.plan->repo != plan.repo || is_unfinished(site)))
     warn_of_earlier_backups(progress, site, setup);
-  if (auto kept = setup.new_stanza ? Outcome<void>() : site.run_on_all(job("settle", setup.repository)); !kept)
+  if (auto kept = setup.new_stanza ? Outcome<void>() : site.run_on_all(order_for<jobs::Settle>(setup.repository));
+      !kept)
     return kept;
   const wire::JsonValue& before = site.config["postgresql"]["parameters"];
   wire::JsonValue parameters;

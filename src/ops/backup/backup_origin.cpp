@@ -82,12 +82,12 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
   out.grows =
       its_own && own->plan.enabled && site.action->before.leader_answers && !site.action->before.standby_cluster();
   if (flush && out.grows && !progress.dry_run()) {
-    const auto archived = site.run_on_leader(job("flush"));
+    const auto archived = site.run_on_leader(jobs::Flush());
     if (!archived) progress.warn("the newest writes may not be archived: " + archived.error().text);
     out.grows = archived.has_value();
     out.lags = !archived;
   }
-  wire::JsonValue listing = keyless ? job("catalog") : job("catalog", out.repository);
+  jobs::ListBackups listing = keyless ? jobs::ListBackups() : order_for<jobs::ListBackups>(out.repository);
   auto catalog = site.run(site.any_member(), listing);
   if (!catalog && its_own && catalog.error().exit == Exit::refused && place.stanza.empty())
     catalog.error().next = fmt::format(
@@ -100,7 +100,8 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
   if (its_own && !site.stanza_is_closed() && leader_timeline(site.action->before) < out.catalog.archive.timeline) {
     const uint32_t timeline = leader_timeline(site.action->look_again(2s));
     if (timeline != 0 && timeline < out.catalog.archive.timeline) {
-      catalog = site.run(site.any_member(), listing.set("timeline", int64_t{timeline}));
+      listing.timeline = timeline;
+      catalog = site.run(site.any_member(), listing);
       if (!catalog) return std::unexpected(catalog.error());
       out.catalog = backup::catalog_of(*catalog);
       out.timeline = timeline;

@@ -20,8 +20,8 @@ constexpr Duration kNextLeader = 30s;
 constexpr Duration kQuietTooLong = 10s;
 constexpr Duration kStatusDelay = 10s;
 
-Outcome<wire::JsonValue> call_jobs(const BackupSite& site, const MemberSight& member, const std::string& id,
-                                   const wire::JsonValue& order) {
+Outcome<jobs::Report> call_jobs(const BackupSite& site, const MemberSight& member, const std::string& id,
+                                const wire::JsonValue& order) {
   ClusterAction& action = *site.action;
   const std::string path(site.service.path);
   auto answer =
@@ -32,13 +32,13 @@ Outcome<wire::JsonValue> call_jobs(const BackupSite& site, const MemberSight& me
     return give_up(Exit::refused,
                    fmt::format("{} runs Patroni, which has no {} support", member.name, site.service.name),
                    "replace its Patroni with pgdba agent; see docs/migrate.md");
-  auto json = answer && answer->status == 200
-                  ? wire::parse_json_value(answer->body)
-                  : fail(Errc::unavailable, answer ? client::message_of(*answer) : answer.error().text);
-  if (!json)
-    return give_up(Exit::unreachable, fmt::format("lost contact with {}: {}", member.name, json.error().text),
+  auto report = answer && answer->status == 200
+                    ? wire::decode_text<jobs::Report>(answer->body)
+                    : fail(Errc::unavailable, answer ? client::message_of(*answer) : answer.error().text);
+  if (!report)
+    return give_up(Exit::unreachable, fmt::format("lost contact with {}: {}", member.name, report.error().text),
                    action.status_command());
-  return std::move(*json);
+  return std::move(*report);
 }
 
 // From the password file on this machine, if there is one.
@@ -56,22 +56,26 @@ Secret stored_superuser_password(const Deployment& deployment) {
 }
 
 // See backup/key_access.h. POSTGRES_PASSWORD is set inside the containers.
-wire::JsonValue key_access_proofs(const Deployment& deployment, const std::string& keys_name) {
+std::vector<std::string> key_access_proofs(const Deployment& deployment, const std::string& keys_name) {
   std::vector<Secret> passwords = {stored_superuser_password(deployment)};
   for (const char* name : {"PGPASSWORD", "POSTGRES_PASSWORD"}) {
     if (const char* value = std::getenv(name)) passwords.emplace_back(value);
   }
-  wire::JsonValue out = wire::JsonValue::list();
+  std::vector<std::string> out;
   for (const Secret& password : passwords) {
-    if (!password.empty()) out.add(backup::key_access_proof(password, keys_name));
+    if (!password.empty()) out.push_back(backup::key_access_proof(password, keys_name));
   }
   return out;
 }
 
 }  // namespace
 
-wire::JsonValue job(const char* kind, const backup::Repository& repository) {
-  return job(kind).set("plan", json_of(repository.plan)).set("keys", json_of(repository.keys));
+Outcome<wire::JsonValue> result_in(const jobs::Report& report, const std::string& member) {
+  if (report.result && !report.error) return *report.result;
+  const Exit exit = report.lost.value_or(false)      ? Exit::unreachable
+                    : report.refused.value_or(false) ? Exit::refused
+                                                     : Exit::failed;
+  return give_up(exit, fmt::format("{}: {}", member, report.error.value_or("the response has no result")));
 }
 
 Outcome<BackupSite> BackupSite::find(Context& context, const deploy::TargetOptions& options) {
@@ -95,40 +99,30 @@ Failure BackupSite::no_backups() const {
           fmt::format("pgdba backup enable{} --repo DIR", flag())};
 }
 
-Outcome<wire::JsonValue> BackupSite::run(const MemberSight& member, const wire::JsonValue& order) const {
+Outcome<jobs::Report> BackupSite::await_report(const MemberSight& member, const wire::JsonValue& order) const {
   Context& context = action->context;
   auto report = call_jobs(*this, member, "", order);
-  const std::string id = report ? report->text("id") : "";
+  const std::string id = report ? report->id.value_or("") : "";
   size_t shown = 0;
   Duration timeout = kQuietTooLong;
-  for (BootTime spoke = context.loop.now();
-       report && !id.empty() && (*report)["result"].is_null() && (*report)["error"].is_null();) {
+  for (BootTime spoke = context.loop.now(); report && !id.empty() && !report->ended();) {
     report = call_jobs(*this, member, id, order);
-    const auto* said = report ? (*report)["said"].as_list() : nullptr;
-    for (; said != nullptr && shown < said->size(); ++shown, spoke = context.loop.now()) {
-      if (const std::string* line = (*said)[shown].as_text()) context.progress.phase(*line);
-    }
+    for (; report && report->said && shown < report->said->size(); ++shown, spoke = context.loop.now())
+      context.progress.phase((*report->said)[shown]);
     if (context.loop.now() < spoke + timeout) continue;
     context.progress.phase(member.name + " is still working");
     timeout *= 2;
   }
-  if (!report) return report;
-  if ((*report)["error"].is_null()) return (*report)["result"];
-  const Exit exit = report->boolean("lost")      ? Exit::unreachable
-                    : report->boolean("refused") ? Exit::refused
-                                                 : Exit::failed;
-  return give_up(exit, fmt::format("{}: {}", member.name, report->text("error")));
+  return report;
 }
 
-Outcome<void> BackupSite::run_on_all(const wire::JsonValue& order) const {
-  for (const MemberSight& member : action->before.members) {
-    if (!member.status) continue;
-    if (auto done = run(member, order); !done) return std::unexpected(done.error());
-  }
-  return {};
+Outcome<wire::JsonValue> BackupSite::run_encoded(const MemberSight& member, const wire::JsonValue& order) const {
+  return await_report(member, order).and_then([&](const jobs::Report& report) {
+    return result_in(report, member.name);
+  });
 }
 
-Outcome<wire::JsonValue> BackupSite::run_on_leader(const wire::JsonValue& order) const {
+Outcome<wire::JsonValue> BackupSite::run_encoded_on_leader(const wire::JsonValue& order) const {
   Context& context = action->context;
   const auto led = [&] {
     return action->wait_until([](const Sight& status) { return status.leader && status.leader_answers; },
@@ -137,7 +131,7 @@ Outcome<wire::JsonValue> BackupSite::run_on_leader(const wire::JsonValue& order)
   auto status = led();
   for (int attempt = 1; status; ++attempt) {
     const MemberSight leader = *status->leader_sight();
-    auto done = run(leader, order);
+    auto done = run_encoded(leader, order);
     if (done || done.error().exit == Exit::refused) return done;
     status = led();
     if (done.error().next.empty()) done.error().next = "pgdba status" + flag();
@@ -154,17 +148,19 @@ const MemberSight& BackupSite::any_member() const {
   return found != status.members.end() ? *found : status.members.front();
 }
 
-wire::JsonValue leader_backup_status(const Sight& status) {
+std::optional<jobs::BackupFigures> leader_backup_status(const Sight& status) {
   const MemberSight* leader = status.leader_sight();
   if (leader == nullptr || !leader->status || !leader->status->pgdba) return {};
-  return wire::parse_json_value(leader->status->pgdba->backup).value_or(wire::JsonValue());
+  // Before its first survey, the leader reports at most a problem.
+  const auto figures = wire::decode_text<jobs::BackupFigures>(leader->status->pgdba->backup);
+  return figures ? std::optional(*figures) : std::nullopt;
 }
 
-void BackupSite::wait_for_status(const std::function<bool(const wire::JsonValue&)>& shows_result) const {
+void BackupSite::wait_for_status(const std::function<bool(const jobs::BackupFigures&)>& shows_result) const {
   const Progress& progress = action->context.progress;
   deploy::Wait wait(action->context.loop.after(kStatusDelay), 100ms);
   do {
-    if (shows_result(leader_backup_status(action->look_again(1s)))) return;
+    if (const auto figures = leader_backup_status(action->look_again(1s)); figures && shows_result(*figures)) return;
   } while (wait.more(progress, "the leader is updating the backup status", 2s));
   progress.warn("`status` and `doctor` do not show this result yet");
 }
@@ -190,17 +186,17 @@ Outcome<void> BackupSite::patch_config(const wire::JsonValue& patch) const {
 
 Outcome<backup::Repository> BackupSite::repository() const {
   if (!plan) return std::unexpected(no_backups());
-  const wire::JsonValue order = job("keys").set("proofs", key_access_proofs(*action->deployment, plan->keys));
-  return run(any_member(), order).transform([&](const wire::JsonValue& keys) {
-    return backup::Repository{*plan, backup::keys_of(keys), {}};
+  const jobs::ReadKeys order{key_access_proofs(*action->deployment, plan->keys)};
+  return run(any_member(), order).transform([&](const backup::Keys& keys) {
+    return backup::Repository{*plan, keys, {}};
   });
 }
 
 Outcome<void> BackupSite::detect_uri_style(backup::Repository& repository) const {
   if (!repository.plan.in_s3() || !repository.plan.uri_style.empty()) return {};
-  const auto detected = run(any_member(), job("uri_style", repository));
+  const auto detected = run(any_member(), order_for<jobs::DetectUriStyle>(repository));
   if (!detected) return std::unexpected(detected.error());
-  repository.plan.uri_style = detected->text("uri_style");
+  repository.plan.uri_style = detected->uri_style;
   return {};
 }
 

@@ -31,9 +31,9 @@ Outcome<backup::Restored> fill_empty_cluster(Context& context, const deploy::UpO
   if (!staged)
     return give_up(Exit::failed, staged.error().text,
                    fmt::format("pgdba down --name {} --purge   removes the empty cluster", cluster.name));
-  (void)site->run_on_all(job("discard").set("kept", true));
-  return backup::Restored{{}, (*staged)["parameters"],           {},
-                          {}, staged->boolean("complete", true), staged->boolean("has_libraries")};
+  (void)site->run_on_all(jobs::Discard{.kept = true});
+  return backup::Restored{
+      {}, staged->parameters.value_or(nullptr), {}, {}, staged->complete, staged->has_libraries.value_or(false)};
 }
 
 Done restore_new_cluster(Context& context, const RestoreOptions& options, const Origin& origin,
@@ -81,8 +81,8 @@ Done restore_new_cluster(Context& context, const RestoreOptions& options, const 
 
 }  // namespace
 
-wire::JsonValue origin_order(const Origin& origin, const backup::RestoreOrder& order, const std::string& history) {
-  return job("origin", origin.repository).set("label", order.label).set("history", history);
+jobs::KeepOrigin origin_order(const Origin& origin, const backup::RestoreOrder& order, const std::string& history) {
+  return {{origin.repository.plan, origin.repository.keys}, order.label, history};
 }
 
 Failure incomplete_restore(const std::string& cluster) {

@@ -26,8 +26,7 @@ Outcome<void> check_cluster_state(const BackupSite& site) {
 Outcome<void> check_movable(const BackupSite& site, const Origin& origin, const backup::RestoreOrder& order) {
   if (auto allowed = check_cluster_state(site); !allowed) return allowed;
   const auto chosen = std::ranges::find(origin.catalog.stanza.backups, order.label, &backup::Backup::label);
-  auto good =
-      site.run_on_all(job("movable").set("bytes", chosen->size).set("postgres", origin.catalog.stanza.postgres));
+  auto good = site.run_on_all(jobs::CheckMovable{origin.catalog.stanza.postgres, chosen->size});
   if (!good && good.error().next.empty()) good.error().next = "the same command without --in-place";
   return good;
 }
@@ -43,17 +42,17 @@ wire::JsonValue patch_after(const BackupSite& site, const std::string& stanza, c
 
 // The staged data has the version, settings and passwords from the time at which the restore began.
 Outcome<void> check_concurrent_changes(BackupSite& site, const Origin& origin, const MemberSight& source,
-                                       const wire::JsonValue& staged) {
+                                       const jobs::Staged& staged) {
   if (auto allowed = check_cluster_state(site); !allowed) return allowed;
-  if (auto same = site.run(source, job("movable").set("postgres", origin.catalog.stanza.postgres)); !same)
+  if (auto same = site.run(source, jobs::CheckMovable{origin.catalog.stanza.postgres}); !same)
     return std::unexpected(same.error());
   if (const auto plan = site.plan; !site.read_config() || plan != site.plan)
     return give_up(Exit::refused,
                    "the backup settings were changed concurrently or could not be read; nothing was changed",
                    "the same command again");
-  const std::string before = staged.text("password_digest");
+  const std::string& before = staged.password_digest;
   if (before.empty()) return {};  // there was no primary
-  const std::string now = site.run(source, job("password_digest")).value_or(wire::JsonValue()).text("password_digest");
+  const std::string now = site.run(source, jobs::DigestPasswords()).value_or(jobs::PasswordDigest()).password_digest;
   if (now.empty()) {
     site.action->progress().warn(
         "could not read the current passwords; those from the start of the restore will be valid");
@@ -94,8 +93,8 @@ Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration ti
 
 }  // namespace
 
-Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
-                                      Duration timeout, Replacement kind) {
+Outcome<jobs::Staged> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
+                                   Duration timeout, Replacement kind) {
   const bool ask = kind == Replacement::ask;
   Progress& progress = site.action->context.progress;
   MemberSight source = site.any_member();
@@ -103,30 +102,26 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
     if (member.status && source.status && !source.status->tags.may_lead()) source = member;
   }
   const std::string stanza = backup::new_stanza(site.name());
-  wire::JsonValue stage =
-      job("stage", origin.repository).set("label", order.label).set("moment", json_of(order.target));
-  stage.set("timeline", int64_t{order.timeline});
-  if (site.plan && site.plan->enabled) stage.set("new_stanza", stanza);
+  jobs::Stage stage{{origin.repository.plan, origin.repository.keys}, order.label, order.target, order.timeline};
+  if (site.plan && site.plan->enabled) stage.new_stanza = stanza;
   auto staged = site.run(source, stage);
   if (!staged)
     return give_up(staged.error().exit, staged.error().text + "; nothing was changed",
                    "pgdba backup list" + site.flag());
-  deploy::say_last_transaction(progress, parse_utc(staged->text("last_transaction")));
-  if (const auto* warnings = (*staged)["warnings"].as_list()) {
-    for (const wire::JsonValue& warning : *warnings) progress.warn(warning.as_text() ? *warning.as_text() : "");
-  }
+  deploy::say_last_transaction(progress, staged->last_transaction);
+  for (const std::string& warning : staged->warnings) progress.warn(warning);
   if (ask && progress.ask(fmt::format(
                  "All writes to {0} after the recovery target will be removed from it. Type {0} to continue: ",
                  site.name())) != site.name()) {
-    (void)site.run(source, job("discard"));
+    (void)site.run(source, jobs::Discard());
     return give_up(Exit::refused, "not confirmed; nothing was changed");
   }
   site.action->before = site.action->look_again(2s);
   if (auto unchanged = check_concurrent_changes(site, origin, source, *staged); !unchanged) {
-    (void)site.run(source, job("discard"));
+    (void)site.run(source, jobs::Discard());
     return std::unexpected(unchanged.error());
   }
-  if (kind == Replacement::new_copy && staged->boolean("has_libraries")) {
+  if (kind == Replacement::new_copy && staged->has_libraries.value_or(false)) {
     const wire::JsonValue disabled = wire::JsonValue().set(wire::kBackgroundWorkersKey, false);
     if (auto set = site.patch_config(wire::JsonValue().set(wire::kBackupKey, disabled)); !set)
       return std::unexpected(set.error());
@@ -134,13 +129,10 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   // A member that does not take this order clones the leader.
   for (const MemberSight& member : site.action->before.members) {
     if (member.status && member.name != source.name)
-      (void)site.run(member, origin_order(origin, order, staged->text("history")));
+      (void)site.run(member, origin_order(origin, order, staged->history));
   }
-  const std::string id = staged->text("id");
-  const std::vector<std::string> names = site.action->before.names();
-  const wire::JsonValue::List members(names.begin(), names.end());
-  const auto ordered = site.run(
-      source, job("replace").set("id", id).set("members", members).set("patch", patch_after(site, stanza, id)));
+  const std::string id = staged->id;
+  const auto ordered = site.run(source, jobs::Replace{id, site.action->before.names(), patch_after(site, stanza, id)});
   // Without an answer it may have been ordered all the same.
   if (!ordered && ordered.error().exit == Exit::refused) return std::unexpected(ordered.error());
   progress.phase(
@@ -181,9 +173,9 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
                                    ask ? Replacement::ask : Replacement::confirmed);
   if (!staged) return std::unexpected(staged.error());
   if (!before || before->repo != origin->repository.plan.repo)
-    take_settings(context, options.target, (*staged)["parameters"]);
+    take_settings(context, options.target, staged->parameters.value_or(nullptr));
   Done result = Exit::done;
-  if (!staged->boolean("complete", true)) result = std::unexpected(incomplete_restore(site->name()));
+  if (!staged->complete) result = std::unexpected(incomplete_restore(site->name()));
   progress.say(
       fmt::format("{} is restored. Each member keeps its old data until you run: pgdba restore{} --discard-old",
                   site->name(), site->flag()));
@@ -215,7 +207,7 @@ Done discard_old_data(Context& context, const RestoreOptions& options) {
     return Exit::done;
   }
   auto done = context.progress.confirm(fmt::format("Delete {}?", what));
-  if (done) done = site->run_on_all(job("discard").set("kept", true));
+  if (done) done = site->run_on_all(jobs::Discard{.kept = true});
   if (!done) return std::unexpected(done.error());
   for (const MemberSight& member : site->action->before.members) {
     if (!member.status)

@@ -17,13 +17,12 @@ enum class Replacement {
   confirmed,  // the operator has done so in advance
   new_copy,   // the cluster was created empty for this restore
 };
-// Returns the result of stage_job().
-Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
-                                      Duration timeout, Replacement kind);
+Outcome<jobs::Staged> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
+                                   Duration timeout, Replacement kind);
 
 // restore.cpp
 // The order by which a member becomes a replica of the restored data from the same backup.
-wire::JsonValue origin_order(const Origin& origin, const backup::RestoreOrder& order, const std::string& history);
+jobs::KeepOrigin origin_order(const Origin& origin, const backup::RestoreOrder& order, const std::string& history);
 Failure incomplete_restore(const std::string& cluster);  // see Restored::complete
 void take_settings(Context& context, const deploy::TargetOptions& cluster, const wire::JsonValue& wanted);
 

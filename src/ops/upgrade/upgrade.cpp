@@ -28,7 +28,7 @@ std::string upgrade_activity(const model::Upgrade& record) {
 void drop_unused_stanza(UpgradeSession& session) {
   const MemberSight* source = session.status().find(session.record.source);
   if (source == nullptr || !session.site.plan || !session.site.plan->enabled) return;
-  if (const auto dropped = session.site.run(*source, job("drop_stanza")); !dropped)
+  if (const auto dropped = session.site.run(*source, jobs::DropStanza()); !dropped)
     session.progress().warn("an empty stanza may remain in the repository: " + dropped.error().text);
 }
 
@@ -60,7 +60,7 @@ auto repeat_while_unreachable(Context& context, const std::string& phase, const 
 Outcome<void> read_upgrade_record(UpgradeSession& session) {
   const std::string member = session.site.any_member().name;
   return repeat_while_unreachable(session.site.action->context, "waiting for the agent of " + member,
-                                  [&] { return session.request(member, "state"); });
+                                  [&] { return session.request<jobs::ReadUpgrade>(member); });
 }
 
 // The source aborts the upgrade when these requests stop.
@@ -75,9 +75,9 @@ Outcome<void> await_upgrade_decision(UpgradeSession& session) {
       session.progress().phase(shown = activity);
       shown_at = loop.now();
     }
-    if (session.request(source, "state")) answered_at = loop.now();
+    if (session.request<jobs::ReadUpgrade>(source)) answered_at = loop.now();
     for (const std::string& other : session.status().names()) {
-      if (loop.now() < answered_at + 2s || (other != source && session.request(other, "state"))) break;
+      if (loop.now() < answered_at + 2s || (other != source && session.request<jobs::ReadUpgrade>(other))) break;
     }
     if (session.record.id != id)
       return give_up(Exit::failed, "another command has replaced this upgrade", "pgdba status");
@@ -86,26 +86,26 @@ Outcome<void> await_upgrade_decision(UpgradeSession& session) {
                      "pgdba status");
   }
   if (session.record.phase != UpgradePhase::aborted) return {};
+  const bool blocked = session.record.blocked_by_clients;
   const std::string why = "the upgrade was aborted: " + session.record.error;
   session.progress().phase(fmt::format("returning to PostgreSQL {}", session.record.from));
   const auto resumed = session.wait_for_members(session.record.from, "");
   warn_after_failover(session);
   if (!resumed) return give_up(Exit::failed, fmt::format("{}; {}", why, resumed.error().text), resumed.error().next);
   drop_unused_stanza(session);
-  return give_up(Exit::failed, fmt::format("{}; the cluster runs PostgreSQL {} as before", why, session.record.from),
-                 why.find("were still open") != std::string::npos
-                     ? "the same command later, or with --terminate-clients"
-                     : "the same command, after correcting the cause");
+  return give_up(
+      Exit::failed, fmt::format("{}; the cluster runs PostgreSQL {} as before", why, session.record.from),
+      blocked ? "the same command later, or with --terminate-clients" : "the same command, after correcting the cause");
 }
 
 Outcome<void> analyze_and_back_up(UpgradeSession& session) {
   session.progress().phase("rebuilding statistics");
-  const auto analyzed = session.site.run_on_leader(job("analyze"));
-  if (analyzed) session.add_warnings(*analyzed);
+  const auto analyzed = session.site.run_on_leader(jobs::Analyze());
+  if (analyzed) session.add_warnings(analyzed->warnings);
   // The backup does not depend on the statistics.
   auto done = session.back_up_if_enabled(true);
   if (done && !analyzed) return std::unexpected(analyzed.error());
-  return done ? session.request(session.site.any_member().name, "completed") : done;
+  return done ? session.request<jobs::CompleteUpgrade>(session.site.any_member().name) : done;
 }
 
 Outcome<void> complete_upgrade(UpgradeSession& session) {
@@ -215,11 +215,14 @@ Outcome<UpgradeSummary> upgrade(Context& context, const UpgradeOptions& options)
 
 Outcome<void> refuse_during_upgrade(ClusterAction& action) {
   // The members' status is not enough, because the kept member may be down.
-  const auto response = action.send(client::best_endpoint(action.before), "POST", std::string(wire::kUpgradePath),
-                                    wire::format_json_value(job("state"), JsonStyle::compact), 15s);
+  const auto response =
+      action.send(client::best_endpoint(action.before), "POST", std::string(wire::kUpgradePath),
+                  wire::format_json_value(jobs::encode_order(jobs::ReadUpgrade()), JsonStyle::compact), 15s);
   if (!response) return std::unexpected(response.error());
   // Patroni has no such route, and no upgrades.
-  const auto record = wire::upgrade_of(wire::parse_json_value(response->body).value_or(nullptr)["result"]["record"]);
+  const auto report = wire::decode_text<jobs::Report>(response->body).value_or(jobs::Report());
+  const auto record =
+      wire::decode<jobs::UpgradeState>(report.result.value_or(nullptr)).value_or(jobs::UpgradeState()).record;
   const auto takes_part = [](const MemberSight& member) {
     const std::string situation = member.status && member.status->pgdba ? member.status->pgdba->situation_name : "";
     return situation == wire::kKeptBack || situation == wire::kUpgrading;

@@ -12,11 +12,11 @@ namespace {
 
 Outcome<void> rehearse_rollback(UpgradeSession& session, const MemberSight& kept) {
   session.progress().phase(fmt::format("starting PostgreSQL {} on {} as a test", session.record.from, kept.name));
-  const auto rehearsed = session.site.run(kept, job("rehearse").set("id", session.record.id));
+  const auto rehearsed = session.site.run(kept, jobs::Rehearse{session.record.id});
   if (!rehearsed)
     return give_up(Exit::refused, rehearsed.error().text + "; nothing was changed",
                    "the same command, after correcting the cause");
-  session.add_warnings(*rehearsed);
+  session.add_warnings(rehearsed->warnings);
   return {};
 }
 
@@ -41,8 +41,8 @@ Outcome<void> complete_rollback(UpgradeSession& session) {
   if (started) session.progress().phase(fmt::format("all members run PostgreSQL {} again", record.from));
   Outcome<void> done;
   if (const MemberSight* kept = session.status().find(record.kept); kept != nullptr && kept->status) {
-    const auto restored = session.site.run(*kept, job("restore_passwords").set("id", record.id));
-    if (restored) session.add_warnings(*restored);
+    const auto restored = session.site.run(*kept, jobs::RestorePasswords{record.id});
+    if (restored) session.add_warnings(restored->warnings);
     if (!restored)
       done = give_up(Exit::partly,
                      "the cluster is rolled back, but roles may have their earlier passwords: " + restored.error().text,
@@ -92,9 +92,9 @@ Outcome<void> request_rollback(UpgradeSession& session) {
   // A pause can have begun during the rehearsal or the prompt. The kept member would then not be promoted.
   if (session.site.action->look_again(2s).pause)
     return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
-  if (const auto saved = session.site.run(*kept, job("save_passwords").set("id", record.id)); !saved)
+  if (const auto saved = session.site.run(*kept, jobs::SavePasswords{record.id}); !saved)
     return std::unexpected(saved.error());
-  return session.request(record.kept, "rollback");
+  return session.request<jobs::RollBack>(record.kept);
 }
 
 Outcome<void> await_rollback_decision(UpgradeSession& session) {
@@ -102,8 +102,9 @@ Outcome<void> await_rollback_decision(UpgradeSession& session) {
   ClusterAction& action = *session.site.action;
   const auto decided = [&](const Sight& now) {
     action.before = now;
-    const bool read = std::ranges::any_of(
-        now.members, [&](const MemberSight& member) { return member.status && session.request(member.name, "state"); });
+    const bool read = std::ranges::any_of(now.members, [&](const MemberSight& member) {
+      return member.status && session.request<jobs::ReadUpgrade>(member.name);
+    });
     return read && !record.open();
   };
   if (record.open()) session.progress().phase(fmt::format("stopping PostgreSQL {}", record.to));
@@ -135,7 +136,9 @@ Outcome<void> finish_upgrade(UpgradeSession& session) {
     }
     if (auto confirmed = session.progress().confirm("Delete " + what + "?"); !confirmed) return confirmed;
     // A cancellation restarts the agent, possibly before it has responded.
-    auto requested = session.request(session.site.any_member().name, cancels ? "cancel" : "finish");
+    const std::string member = session.site.any_member().name;
+    auto requested =
+        cancels ? session.request<jobs::CancelRollback>(member) : session.request<jobs::FinishUpgrade>(member);
     if (!requested && (!cancels || requested.error().exit != Exit::unreachable)) return requested;
   }
   return session.wait_for_members(record.to, "").transform([&] {

@@ -16,8 +16,8 @@ using wire::JsonValue;
 
 namespace {
 
-Outcome<JsonValue> upgrade_settings(const UpgradeSession& session) {
-  JsonValue out = JsonValue::object();
+Outcome<jobs::ParameterChanges> upgrade_settings(const UpgradeSession& session) {
+  jobs::ParameterChanges out;
   for (const std::string& setting : session.options.settings) {
     const size_t equals = setting.find('=');
     if (equals == 0 || equals == std::string::npos)
@@ -25,20 +25,20 @@ Outcome<JsonValue> upgrade_settings(const UpgradeSession& session) {
     std::string name = lower(setting.substr(0, equals));
     if (name.starts_with("postgresql.parameters.")) name.erase(0, std::string_view("postgresql.parameters.").size());
     const std::string value = setting.substr(equals + 1);
-    out.set(name, value == "null" ? JsonValue() : JsonValue(value));
+    out[name] = value == "null" ? std::nullopt : std::optional(value);
   }
   return out;
 }
 
 // Keeps the capacity of the lock table. A value that is not configured follows the default of the new version.
-void scale_lock_limit(UpgradeSession& session, JsonValue& settings) {
+void scale_lock_limit(UpgradeSession& session, jobs::ParameterChanges& settings) {
   constexpr const char* kName = "max_locks_per_transaction";
   if (!pg_gains(session.record.from, session.record.to, PgFeature::halved_lock_table)) return;
-  if (std::ranges::any_of(*settings.as_object(), [&](const auto& setting) { return setting.first == kName; })) return;
+  if (settings.contains(kName)) return;
   const JsonValue& parameters = session.site.config["postgresql"]["parameters"];
   const int64_t locks = parse_int(parameters.text(kName)).value_or(parameters.integer(kName));
   if (locks <= 0) return;
-  settings.set(kName, std::to_string(2 * locks));
+  settings[kName] = std::to_string(2 * locks);
   session.progress().phase(fmt::format("raising {} from {} to {}, which has the same capacity in PostgreSQL {}", kName,
                                        locks, 2 * locks, session.record.to));
 }
@@ -62,15 +62,16 @@ Outcome<std::string> choose_kept_member(const UpgradeSession& session) {
 }
 
 // A rollback restores the whole backup plan, because only the old stanza accepts WAL of the old cluster.
-void set_upgrade_patches(UpgradeSession& session, const JsonValue& settings, const std::string& stanza) {
+void set_upgrade_patches(UpgradeSession& session, const jobs::ParameterChanges& settings, const std::string& stanza) {
   const JsonValue& config = session.site.config;
   const JsonValue& current = config["postgresql"]["parameters"];
   JsonValue previous, previous_plan = config[wire::kBackupKey];
-  for (const auto& [name, value] : *settings.as_object()) previous.set(name, current[name]);
+  for (const auto& [name, value] : settings) previous.set(name, current[name]);
   previous.set("archive_command", current.text("archive_command", "true"))
       .set("restore_command", current["restore_command"]);
   if (session.site.plan) previous_plan.set(kClosedStanza, config[wire::kBackupKey][kClosedStanza]);
-  session.record.patch = wire::format_json_value(new_data_patch(session.site, stanza, settings), JsonStyle::compact);
+  session.record.patch =
+      wire::format_json_value(new_data_patch(session.site, stanza, wire::encode(settings)), JsonStyle::compact);
   session.record.undo_patch =
       wire::format_json_value(parameters_patch(previous).set(wire::kBackupKey, previous_plan), JsonStyle::compact);
 }
@@ -103,16 +104,18 @@ Outcome<void> plan_upgrade(UpgradeSession& session) {
     if (!member.status) return give_up(Exit::refused, member.name + " cannot be queried from this host");
     const std::string bin_dir = options.bin_dir.empty() ? "" : os::absolute(options.bin_dir);
     session.progress().phase("checking " + member.name);
-    const auto checked =
-        session.site.run(member, job("check").set("to", record.to).set("bin_dir", bin_dir).set("set", *settings));
-    if (!checked && !checked.error().text.starts_with(member.name + ": ")) return std::unexpected(checked.error());
-    if (!checked) {
-      failures[checked.error().text.substr(member.name.size() + 2)].push_back(member.name);
+    const auto report =
+        session.site.await_report(member, encode_order(jobs::CheckUpgrade{record.to, bin_dir, *settings}));
+    if (!report) return std::unexpected(report.error());
+    if (report->error) {
+      failures[*report->error].push_back(member.name);
       continue;
     }
-    session.add_warnings(*checked);
-    record.to = static_cast<int>(checked->integer("to"));
-    record.members[member.name] = {checked->text("bin_dir"), model::may_be_synchronous(member.status->tags)};
+    const auto checked = result_in(*report, member.name).and_then(decode_reply<jobs::CheckUpgrade>);
+    if (!checked) return std::unexpected(checked.error());
+    session.add_warnings(checked->warnings);
+    record.to = checked->to;
+    record.members[member.name] = {checked->bin_dir, model::may_be_synchronous(member.status->tags)};
   }
   std::string text;
   for (const auto& [message, names] : failures) text += fmt::format("\n  {}: {}", join(names, ", "), message);
@@ -127,25 +130,27 @@ Outcome<void> start_upgrade(UpgradeSession& session) {
     if (auto taken = session.take_backup(false); !taken) return taken;
   }
   if (auto read = session.site.read_config(); !read) return read;
-  JsonValue settings = upgrade_settings(session).value_or(JsonValue::object());
+  auto settings = upgrade_settings(session).value_or(jobs::ParameterChanges());
   scale_lock_limit(session, settings);
   const std::string stanza = backup::new_stanza(session.site.name());
   set_upgrade_patches(session, settings, stanza);
-  JsonValue order = job("prepare").set("bin_dir", record.members.at(record.source).bin_dir).set("set", settings);
-  if (session.site.plan && session.site.plan->enabled) order.set("new_stanza", stanza);
+  jobs::PrepareUpgrade order{record.members.at(record.source).bin_dir, settings};
+  if (session.site.plan && session.site.plan->enabled) order.new_stanza = stanza;
   const MemberSight& leader = *session.status().find(record.source);
   session.progress().phase(fmt::format("preparing PostgreSQL {}", record.to));
   const auto prepared = session.site.run(leader, order);
   if (!prepared) return std::unexpected(prepared.error());
-  session.add_warnings(*prepared);
-  record.new_system = prepared->text("new_system");
+  session.add_warnings(prepared->warnings);
+  if (!prepared->new_system)
+    return give_up(Exit::refused, leader.name + " is no longer the leader", "the same command again");
+  record.new_system = *prepared->new_system;
   for (const MemberSight& member : session.status().members) {
     if (member.name == leader.name) continue;
     const auto done = session.site.run(member, order);
     if (!done) return std::unexpected(done.error());
-    session.add_warnings(*done);
+    session.add_warnings(done->warnings);
   }
-  return session.site.run(leader, job("start").set("record", wire::json_of(record))).transform([](const JsonValue&) {});
+  return session.site.run(leader, jobs::StartUpgrade{record}).transform([](const jobs::UpgradeState&) {});
 }
 
 }  // namespace pgdba::ops

@@ -36,24 +36,12 @@ bool awaits_synchronous_standby(const Sight& status, const wire::JsonValue& conf
 
 }  // namespace
 
-Outcome<void> UpgradeSession::request(const std::string& member, const char* kind) {
-  const auto found = site.action->member(member);
-  if (!found) return std::unexpected(found.error());
-  const auto state = site.run(**found, job(kind).set("id", record.id));
-  if (!state) return std::unexpected(state.error());
-  if (auto current = wire::upgrade_of((*state)["record"])) record = std::move(*current);
-  return {};
-}
-
 void UpgradeSession::add_warning(const std::string& text) {
   if (std::ranges::count(summary.warnings, text) == 0) progress().warn(summary.warnings.emplace_back(text));
 }
 
-void UpgradeSession::add_warnings(const wire::JsonValue& result) {
-  if (result["warnings"].as_list() == nullptr) return;
-  for (const wire::JsonValue& warning : *result["warnings"].as_list()) {
-    if (warning.as_text() != nullptr) add_warning(*warning.as_text());
-  }
+void UpgradeSession::add_warnings(const std::vector<std::string>& texts) {
+  for (const std::string& text : texts) add_warning(text);
 }
 
 void UpgradeSession::plan(const std::string& text) {
@@ -81,7 +69,7 @@ Outcome<void> UpgradeSession::wait_for_members(int major, const std::string& exc
     }
     awaited = awaited_member(now, major, present);
     if (awaited.empty() && awaits_synchronous_standby(now, site.config)) awaited = "waiting for a synchronous standby";
-    if (awaited.empty() && (!request(now.leader.value_or(""), "state") || record.hold != Duration{}))
+    if (awaited.empty() && (!request<jobs::ReadUpgrade>(now.leader.value_or("")) || record.hold != Duration{}))
       awaited = "waiting for the poolers";
     if (!awaited.empty() && loop.now() > next_report) {
       progress().phase(awaited);

@@ -3,7 +3,7 @@
 
 #include "ops/backup/backup_parts.h"
 #include "ops/upgrade/upgrade.h"
-#include "wire/upgrade_json.h"
+#include "wire/upgrade_jobs.h"
 
 namespace pgdba::ops {
 
@@ -16,9 +16,16 @@ struct UpgradeSession {
   [[nodiscard]] Progress& progress() const { return site.action->context.progress; }
   [[nodiscard]] const Sight& status() const { return site.action->before; }
   // Sends a request about `record` to a member, and updates `record` from the response.
-  Outcome<void> request(const std::string& member, const char* kind);
+  template <class Order>
+  Outcome<void> request(const std::string& member) {
+    const auto found = site.action->member(member);
+    if (!found) return std::unexpected(found.error());
+    return site.run(**found, Order{record.id}).transform([&](jobs::UpgradeState state) {
+      if (state.record) record = std::move(*state.record);
+    });
+  }
   void add_warning(const std::string& text);
-  void add_warnings(const wire::JsonValue& result);
+  void add_warnings(const std::vector<std::string>& texts);
   void plan(const std::string& text);
   // Until clients are served by `major`, and the members other than `except` run it as well.
   Outcome<void> wait_for_members(int major, const std::string& except);

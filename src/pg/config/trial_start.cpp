@@ -277,8 +277,8 @@ Task<TrialResult> run_trial(net::Loop& loop, Trial trial, TrialFacts facts, Boot
 std::optional<SettingFault> find_directory_fault(const Layout& layout, const SettingValues& values) {
   const auto writable = [](const std::string& path) { return ::access(path.c_str(), W_OK | X_OK) == 0; };
   const auto fault = [](const char* setting, const std::string& path) {
-    return SettingFault{fmt::format("{}: {} \"{}\" is not a writable directory", kWouldNotStart, setting, path),
-                        setting};
+    const std::string cause = fmt::format("{} \"{}\" is not a writable directory", setting, path);
+    return SettingFault{fmt::format("{}: {}", kWouldNotStart, cause), setting, "", cause};
   };
   for (const std::string& directory : list_items(setting_value(values, "unix_socket_directories"))) {
     if (!directory.starts_with('@') && !writable(resolved_in_data(layout, directory)))

@@ -22,6 +22,7 @@ struct SettingFault {
   std::string text;           // the consequence and PostgreSQL's message
   std::string setting{};      // empty: the message does not identify one
   std::string replacement{};  // a value without the fault; empty: the default
+  std::string cause{};        // from find_directory_fault(): `text` without the consequence
 };
 
 struct Trial {

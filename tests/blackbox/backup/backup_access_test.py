@@ -83,6 +83,18 @@ def test_keys_require_the_superusers_password(lone):
     assert KEY in settings(lone)
 
 
+def test_an_invalid_order_is_refused(lone):
+    """A missing or mistyped field took a default, and the job ran."""
+    start(lone)
+    for path, order, words in [("backup/jobs", {"job": "discard", "kept": "yes"}, "kept: expected true or false"),
+                               ("backup/jobs", {"job": "movable"}, "postgres: missing"),
+                               ("backup/jobs", {"job": "unknown"}, "does not support job 'unknown'"),
+                               ("upgrade", {"job": "check", "to": "18", "bin_dir": "", "set": {}}, "to: expected an integer"),
+                               ("upgrade", {"job": "rollback"}, "id: missing")]:
+        report = json.loads(http(f"http://127.0.0.1:{lone.rest}/pgdba/{path}", "POST", json.dumps(order), {"Content-Type": "application/json"})[1])
+        assert report.get("refused") and words in report["error"], report
+
+
 def test_backups_continue_after_the_time_zone_has_moved_west(lone):
     """pgBackRest refused a label that was earlier than the last one."""
     lone.agent.environment = {"TZ": "UTC+8"}
@@ -107,8 +119,9 @@ def test_an_unused_stanza_with_another_key_is_ignored(lone):
     output_of(lone, "backup", "enable", "--repo", repository, "--encrypt", "--yes", "--every=never", PGDBA_BACKUP_KEY=KEY)
     plan = json.loads(http(f"http://127.0.0.1:{lone.rest}/config")[1])["pgdba_backup"]
     unused = plan["stanza"][:-8] + "0" * 8
+    keys = {**dict.fromkeys(("s3_key", "s3_secret", "store_ca", "authority_key", "authority"), ""), "cipher": "a lost key"}
     # The first step of an enable command that is then interrupted.
-    assert "result" in json.loads(run_job(lone, job="create", plan={**plan, "stanza": unused}, keys={"cipher": "a lost key"}))
+    assert "result" in json.loads(run_job(lone, job="create", plan={**plan, "stanza": unused}, keys=keys))
     assert json.loads(output_of(lone, "backup", "list", "-o", "json"))["other_stanzas"] == []
 
     def list_copy(code):
