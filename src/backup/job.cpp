@@ -9,6 +9,7 @@
 
 #include "backup/key_access.h"
 #include "backup/main.h"
+#include "backup/pgbackrest_version.h"
 #include "backup/tablespace_guard.h"
 #include "base/human.h"
 #include "base/text.h"
@@ -84,6 +85,8 @@ Result<Repository> Job::repository() {
 }
 
 Result<Repository> Job::repository(const jobs::NamedRepository& named) {
+  if (auto usable = check_pgbackrest_version(ask_pgbackrest_version(runner), named.plan); !usable)
+    return std::unexpected(usable.error());
   const Repository out{named.plan, named.keys, scratch.path};
   return write_settings(out).transform([&] { return out; });
 }

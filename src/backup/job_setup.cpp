@@ -4,10 +4,10 @@
 #include <filesystem>
 
 #include "backup/job.h"
+#include "backup/pgbackrest_version.h"
 #include "backup/restore.h"
 #include "base/postgres_versions.h"
 #include "base/text.h"
-#include "os/packages.h"
 #include "pg/server/install.h"
 
 namespace pgdba::backup {
@@ -49,9 +49,8 @@ Result<void> check_pgbackrest_supports(Job& job, const std::string& data_dir) {
   const std::string needed = release == nullptr || release->pgbackrest.empty()
                                  ? "a newer one"
                                  : fmt::format("version {} or later", release->pgbackrest);
-  return fail(Errc::denied,
-              fmt::format("the installed pgbackrest does not support PostgreSQL {}; install {} from {}.postgresql.org",
-                          major, needed, os::Distribution::local().uses_rpm() ? "yum" : "apt"));
+  return fail(Errc::denied, fmt::format("the installed pgbackrest does not support PostgreSQL {}; install {} from {}",
+                                        major, needed, pgbackrest_source()));
 }
 
 // By SQL as the superuser: that way between members is authenticated, and encrypted where the cluster has TLS.

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <random>
 
+#include "backup/pgbackrest_version.h"
 #include "backup/tablespace_guard.h"
 #include "base/text.h"
 #include "os/files.h"
@@ -68,8 +69,32 @@ std::string advice_for(const wire::BackupPlan& plan, std::string_view error) {
   if (error.find("HTTP request failed with 403") != std::string_view::npos)
     return fmt::format(" (check {}, the permissions on the bucket, --region and the clock)",
                        plan.instance_role ? "the instance role" : "the access key and the secret key");
+  // Amazon redirects a request to the endpoint of another region, and rejects a signature that names the wrong one.
+  if (error.find("HTTP request failed with 301") != std::string_view::npos ||
+      error.find("HTTP request failed with 400") != std::string_view::npos)
+    return fmt::format(" (check that the bucket is in region {}; --region selects another one)", plan.region);
   if (error.find("HTTP request failed with 404") != std::string_view::npos) return " (check that the bucket exists)";
   return {};
+}
+
+Result<std::string> run_pgbackrest(Runner& runner, const Repository& repository,
+                                   const std::vector<std::string>& arguments, TimeLimits limits,
+                                   const Runner::Progress& progress, const std::string& time_zone, Capture capture) {
+  std::vector<std::string> argv = {"pgbackrest", "--config=" + repository.settings_file()};
+  if (!repository.plan.stanza.empty()) argv.push_back("--stanza=" + repository.plan.stanza);
+  // pgdba reports damaged backups itself, and a restore with some invalid pages is better than none.
+  const bool checks_pages = !arguments.empty() && (arguments.back() == "restore" || arguments.back() == "expire");
+  if (checks_pages && stops_at_invalid_pages(ask_pgbackrest_version(runner)))
+    argv.emplace_back("--no-checksum-page-error");
+  argv.insert(argv.end(), arguments.begin(), arguments.end());
+  std::vector<std::pair<std::string, std::string>> environment = {{"PGPASSFILE", repository.passfile()}};
+  if (!time_zone.empty()) environment.emplace_back("TZ", time_zone);
+  auto said = runner.run(std::move(argv), limits, std::move(environment), progress, capture);
+  if (!said && said.error().code == Errc::not_found)
+    return fail(Errc::unavailable, "pgbackrest is required for backups but is not installed: " +
+                                       os::install_hint(os::Package::pgbackrest));
+  if (!said) said.error().text += advice_for(repository.plan, said.error().text);
+  return said;
 }
 
 }  // namespace
@@ -170,37 +195,14 @@ std::string cluster_of(const std::string& stanza) {
              : stanza;
 }
 
-bool stops_at_invalid_pages(std::string_view version_output) {
-  const auto parts = split(version_output.substr(version_output.find(' ') + 1), '.');  // "pgBackRest 2.60.0"
-  if (parts.size() < 2) return false;
-  const auto number = [](const std::string& text) {
-    return parse_int(text.substr(0, text.find_first_not_of("0123456789"))).value_or(0);
-  };
-  return std::pair(number(parts[0]), number(parts[1])) >= std::pair<int64_t, int64_t>(2, 60);
-}
-
 Result<std::string> pgbackrest(Runner& runner, const Repository& repository, const std::vector<std::string>& arguments,
                                TimeLimits limits, const Runner::Progress& progress, const std::string& time_zone) {
-  std::vector<std::string> argv = {"pgbackrest", "--config=" + repository.settings_file()};
-  if (!repository.plan.stanza.empty()) argv.push_back("--stanza=" + repository.plan.stanza);
-  // pgdba reports damaged backups itself, and a restore with some invalid pages is better than none.
-  const bool checks_pages = !arguments.empty() && (arguments.back() == "restore" || arguments.back() == "expire");
-  if (checks_pages && stops_at_invalid_pages(runner.run({"pgbackrest", "version"}, 30s).value_or("")))
-    argv.emplace_back("--no-checksum-page-error");
-  argv.insert(argv.end(), arguments.begin(), arguments.end());
-  std::vector<std::pair<std::string, std::string>> environment = {{"PGPASSFILE", repository.passfile()}};
-  if (!time_zone.empty()) environment.emplace_back("TZ", time_zone);
-  auto said = runner.run(std::move(argv), limits, std::move(environment), progress);
-  if (!said && said.error().code == Errc::not_found)
-    return fail(Errc::unavailable, "pgbackrest is required for backups but is not installed: " +
-                                       os::install_hint(os::Package::pgbackrest));
-  if (!said) said.error().text += advice_for(repository.plan, said.error().text);
-  return said;
+  return run_pgbackrest(runner, repository, arguments, limits, progress, time_zone, Capture::all);
 }
 
 Result<std::string> ask_pgbackrest(Runner& runner, const Repository& repository, std::vector<std::string> arguments) {
   arguments.insert(arguments.begin(), {"--log-level-console=off", "--log-level-stderr=error"});
-  return pgbackrest(runner, repository, arguments, kQuestion);
+  return run_pgbackrest(runner, repository, arguments, kQuestion, {}, {}, Capture::standard_output);
 }
 
 Result<void> create_stanza(Runner& runner, const Repository& repository, const std::string& data_dir) {

@@ -59,7 +59,7 @@ std::string random_word();
 Result<std::string> pgbackrest(Runner& runner, const Repository& repository, const std::vector<std::string>& arguments,
                                TimeLimits limits, const Runner::Progress& progress = {},
                                const std::string& time_zone = {});
-// For commands whose output is their answer.
+// For commands whose standard output is their answer.
 Result<std::string> ask_pgbackrest(Runner& runner, const Repository& repository, std::vector<std::string> arguments);
 // Makes the stanza for this data. One that exists must be of this data.
 Result<void> create_stanza(Runner& runner, const Repository& repository, const std::string& data_dir);
@@ -72,9 +72,5 @@ struct ScratchDirectory {
   ScratchDirectory& operator=(const ScratchDirectory&) = delete;
   std::string path;
 };
-
-// Whether `restore` and `expire` fail by default for a backup with invalid page checksums, given the output of
-// `pgbackrest version`.
-bool stops_at_invalid_pages(std::string_view version_output);
 
 }  // namespace pgdba::backup

@@ -37,6 +37,7 @@ Task<Result<Ran>> run_to_end(net::Loop& loop, net::ProcessSpec& spec, const Runn
       Ran out;
       out.status = *ended;
       out.output = (*process)->output();
+      if (!ended->success()) out.output += (*process)->error_output();
       if (progress && !ended->success()) progress(out.output);
       co_return out;
     }
@@ -62,8 +63,8 @@ Task<Result<net::Rows>> ask_once(net::Loop& loop, net::PgTarget target, std::str
 }  // namespace
 
 Result<std::string> Runner::run(std::vector<std::string> argv, TimeLimits limits,
-                                std::vector<std::pair<std::string, std::string>> environment,
-                                const Progress& progress) {
+                                std::vector<std::pair<std::string, std::string>> environment, const Progress& progress,
+                                Capture capture) {
   const std::string name = argv.front().substr(argv.front().rfind('/') + 1);
   net::ProcessSpec spec;
   spec.argv = std::move(argv);
@@ -78,6 +79,7 @@ Result<std::string> Runner::run(std::vector<std::string> argv, TimeLimits limits
   }
   spec.env.emplace_back("PGOPTIONS", std::move(options));
   spec.cwd = "/";
+  spec.separate_errors = capture == Capture::standard_output;
   spec.capture_bytes = size_t{256} << 20;  // the list of two million WAL files
   spec.parent_death_signal = SIGTERM;
   spec.umask = 077;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <chrono>
+#include <cstdint>
 #include <functional>
 #include <optional>
 #include <string>
@@ -30,6 +31,9 @@ struct TimeLimits {
 // pgBackRest itself reports a repository that has been silent for a minute.
 inline constexpr TimeLimits kRestoreLimits{kLongWork, 90s};
 
+// What Runner::run() returns after a success. Output that is parsed must not contain the warnings of stderr.
+enum class Capture : uint8_t { all, standard_output };
+
 class Runner {
  public:
   Runner(net::Loop& loop, os::Identity identity) : loop_(loop), identity_(std::move(identity)) {}
@@ -39,7 +43,7 @@ class Runner {
   using Progress = std::function<void(const std::string&)>;
   Result<std::string> run(std::vector<std::string> argv, TimeLimits limits,
                           std::vector<std::pair<std::string, std::string>> environment = {},
-                          const Progress& progress = {});
+                          const Progress& progress = {}, Capture capture = Capture::all);
   Result<net::Rows> ask(net::PgTarget server, std::string sql, Duration timeout = 30s);  // on a connection of its own
 
   // Programs and sessions ignore the limits that are set for the server, a role or a database. Some of these settings

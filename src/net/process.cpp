@@ -6,6 +6,7 @@
 #include <poll.h>
 #include <pwd.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -89,11 +90,12 @@ std::unexpected<Error> killed_late(std::string_view name, std::string_view outpu
   return fail(Errc::timeout, fmt::format("{} timed out and was killed{}{}", name, tail.empty() ? "" : ": ", tail));
 }
 
-// `read_end` is set when the output is captured.
-Result<os::Spawned> launch(const ProcessSpec& spec, os::Fd& read_end) {
+// `read_end` is set when the output is captured. If `errors` is open, it becomes the child's stderr.
+Result<os::Spawned> launch(const ProcessSpec& spec, os::Fd& read_end, os::Fd errors = {}) {
   auto planned = plan_spawn(spec);
   if (!planned) return std::unexpected(planned.error());
   os::SpawnPlan& plan = *planned;
+  plan.err = std::move(errors);
   switch (spec.output) {
     case ProcessSpec::Output::inherit: break;
     case ProcessSpec::Output::discard: plan.out = os::Fd(fcntl(plan.in.get(), F_DUPFD_CLOEXEC, 3)); break;
@@ -232,6 +234,7 @@ struct Process::Impl {
   asio::posix::stream_descriptor pidfd;
   asio::posix::stream_descriptor pipe;
   std::string output;
+  os::Fd errors;  // a file in memory
   std::optional<ExitStatus> status;
   bool finished = false;  // ended and its output read
   Event ended;
@@ -273,10 +276,16 @@ struct Process::Impl {
 };
 
 Result<std::unique_ptr<Process>> Process::start(Loop& loop, ProcessSpec spec) {
-  os::Fd read_end;
-  auto child = launch(spec, read_end);
+  os::Fd read_end, errors, childs_errors;
+  if (spec.separate_errors) {
+    errors = os::Fd(memfd_create("errors", MFD_CLOEXEC));
+    if (errors) childs_errors = os::Fd(fcntl(errors.get(), F_DUPFD_CLOEXEC, 3));
+    if (!childs_errors) return os::fail_errno(Errc::unavailable, "could not store the errors of a child process");
+  }
+  auto child = launch(spec, read_end, std::move(childs_errors));
   if (!child) return std::unexpected(child.error());
   auto impl = std::make_shared<Impl>(loop, std::move(*child), spec.capture_bytes);
+  impl->errors = std::move(errors);
   impl->group = spec.own_group || spec.own_session;
   impl->start_time = process_start_time(impl->pid).value_or(0);
   if (read_end) impl->pipe.assign(read_end.release());
@@ -297,6 +306,16 @@ pid_t Process::pid() const { return impl_->pid; }
 uint64_t Process::start_time() const { return impl_->start_time; }
 std::optional<ExitStatus> Process::status() const { return impl_->look(); }
 const std::string& Process::output() const { return impl_->output; }
+
+std::string Process::error_output() const {
+  struct stat file{};
+  if (!impl_->errors || fstat(impl_->errors.get(), &file) != 0) return {};
+  std::string out(std::min(static_cast<size_t>(file.st_size), impl_->capture_bytes), '\0');
+  const ssize_t size = pread(impl_->errors.get(), out.data(), out.size(), file.st_size - std::ssize(out));
+  out.resize(static_cast<size_t>(std::max<ssize_t>(size, 0)));
+  return out;
+}
+
 void Process::detach() { impl_->detached = true; }
 
 Task<Result<ExitStatus>> Process::wait(BootTime deadline) {

@@ -42,6 +42,7 @@ struct ProcessSpec {
   std::optional<RunAs> run_as;    // needs root; none: as we are
   std::string input;              // its standard input, as a file in memory; empty: /dev/null
   Output output = Output::capture;  // of stdout and stderr together, in order
+  bool separate_errors = false;   // Process only: stderr goes to error_output() instead
   size_t capture_bytes = 64 * 1024;  // the last so many bytes are kept
   std::string append_to;          // the file for Output::append, made with mode 0600, by us before switching user
   int parent_death_signal = 0;    // PR_SET_PDEATHSIG: sent to it when the thread that started it ends
@@ -80,6 +81,7 @@ class Process {
   Result<void> signal(int signal);      // not_found once it ended
   Result<void> kill_group(int signal);  // everybody in its group; needs own_group or own_session
   const std::string& output() const;    // so far
+  std::string error_output() const;     // so far, with separate_errors
   void detach();                        // lives on without us; reaped in the background while the loop runs
 
   struct Impl;

@@ -60,6 +60,7 @@ Distribution::Distribution(std::string_view os_release) {
   } else if (is_like("fedora") || is_like("rhel")) {
     manager_ = Manager::dnf;
     has_etcd_ = id == "fedora";
+    is_rhel_ = is_like("rhel");
   }
 }
 
@@ -71,6 +72,9 @@ const Distribution& Distribution::local() {
 
 std::string Distribution::install(Package package, int major) const {
   const PackageNames names = names_of_package(package, major);
+  // PGDG has the package, and EPEL has libssh2, on which it depends.
+  if (package == Package::pgbackrest && is_rhel_)
+    return "enable the PGDG (yum.postgresql.org) and EPEL repositories, then run: sudo dnf install " + names.dnf;
   if (package != Package::etcd || has_etcd_) {
     if (manager_ == Manager::apt) return "sudo apt-get install " + names.apt;
     if (manager_ == Manager::dnf && !names.dnf.empty()) return "sudo dnf install " + names.dnf;

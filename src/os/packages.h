@@ -27,6 +27,7 @@ class Distribution {
   enum class Manager : uint8_t { apt, dnf, unknown };
 
   Manager manager_ = Manager::unknown;
+  bool is_rhel_ = false;   // or a rebuild of it
   bool has_etcd_ = false;  // a package of version 3.4 or later
 };
 

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "backup/pgbackrest_version.h"
 #include "base/text.h"
 #include "ops/backup/backup_place.h"
 #include "os/files.h"
@@ -47,7 +48,8 @@ Outcome<Origin> ask_here(Context& context, Origin origin) {
   const backup::ScratchDirectory scratch("/tmp/pgdba-backup-" + backup::random_word());
   origin.repository.work = scratch.path;
   backup::Runner runner(context.loop, origin.identity);
-  auto catalog = backup::detect_uri_style(runner, origin.repository)
+  auto catalog = backup::check_pgbackrest_version(backup::ask_pgbackrest_version(runner), plan)
+                     .and_then([&] { return backup::detect_uri_style(runner, origin.repository); })
                      .and_then([&] { return backup::write_settings(origin.repository); })
                      .and_then([&] { return backup::ask_catalog(runner, origin.repository, origin.name); });
   if (!catalog)

@@ -32,6 +32,15 @@ TEST(Distribution, without_a_suitable_etcd_refers_to_its_releases) {
   }
 }
 
+TEST(Distribution, pgbackrest_needs_further_repositories_on_rhel) {
+  for (const char* os_release : {kRocky, "ID=\"rhel\"\nID_LIKE=\"fedora\"\n"}) {
+    const std::string hint = Distribution(os_release).install(Package::pgbackrest);
+    EXPECT_TRUE(hint.contains("PGDG") && hint.contains("EPEL") && hint.ends_with("sudo dnf install pgbackrest"))
+        << hint;
+  }
+  EXPECT_EQ(Distribution(kFedora).install(Package::pgbackrest), "sudo dnf install pgbackrest");
+}
+
 TEST(Distribution, an_unknown_one_gets_no_command) {
   EXPECT_EQ(Distribution("ID=arch\n").install(Package::chrony), "install chrony with the system's package manager");
 }
