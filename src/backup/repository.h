@@ -10,23 +10,14 @@
 #include "base/error.h"
 #include "base/secret.h"
 #include "wire/archive_settings.h"
+#include "wire/backup_jobs.h"
 #include "wire/backup_plan.h"
 
 namespace pgdba::backup {
 
 inline constexpr int kServerPort = 8432;  // of pgBackRest, for a backup from a replica
 
-// The secrets, which must not be stored in the dynamic configuration or passed on a command line.
-struct Keys {
-  Secret s3_key, s3_secret;
-  std::string store_ca;  // PEM; empty: the system's
-  Secret cipher;         // empty: nothing is encrypted
-  // The members prove themselves to each other with these when a replica is read for a backup.
-  Secret authority_key;
-  std::string authority;
-};
-wire::JsonValue json_of(const Keys& keys);
-Keys keys_of(const wire::JsonValue& json);
+using Keys = wire::BackupKeys;
 
 struct Repository {
   wire::BackupPlan plan;
@@ -68,7 +59,7 @@ std::string random_word();
 Result<std::string> pgbackrest(Runner& runner, const Repository& repository, const std::vector<std::string>& arguments,
                                TimeLimits limits, const Runner::Progress& progress = {},
                                const std::string& time_zone = {});
-// For commands whose output is their answer.
+// For commands whose standard output is their answer.
 Result<std::string> ask_pgbackrest(Runner& runner, const Repository& repository, std::vector<std::string> arguments);
 // Makes the stanza for this data. One that exists must be of this data.
 Result<void> create_stanza(Runner& runner, const Repository& repository, const std::string& data_dir);
@@ -81,9 +72,5 @@ struct ScratchDirectory {
   ScratchDirectory& operator=(const ScratchDirectory&) = delete;
   std::string path;
 };
-
-// Whether `restore` and `expire` fail by default for a backup with invalid page checksums, given the output of
-// `pgbackrest version`.
-bool stops_at_invalid_pages(std::string_view version_output);
 
 }  // namespace pgdba::backup

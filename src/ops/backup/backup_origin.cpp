@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "backup/pgbackrest_version.h"
 #include "base/text.h"
 #include "ops/backup/backup_place.h"
 #include "os/files.h"
@@ -47,7 +48,8 @@ Outcome<Origin> ask_here(Context& context, Origin origin) {
   const backup::ScratchDirectory scratch("/tmp/pgdba-backup-" + backup::random_word());
   origin.repository.work = scratch.path;
   backup::Runner runner(context.loop, origin.identity);
-  auto catalog = backup::detect_uri_style(runner, origin.repository)
+  auto catalog = backup::check_pgbackrest_version(backup::ask_pgbackrest_version(runner), plan)
+                     .and_then([&] { return backup::detect_uri_style(runner, origin.repository); })
                      .and_then([&] { return backup::write_settings(origin.repository); })
                      .and_then([&] { return backup::ask_catalog(runner, origin.repository, origin.name); });
   if (!catalog)
@@ -82,12 +84,12 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
   out.grows =
       its_own && own->plan.enabled && site.action->before.leader_answers && !site.action->before.standby_cluster();
   if (flush && out.grows && !progress.dry_run()) {
-    const auto archived = site.run_on_leader(job("flush"));
+    const auto archived = site.run_on_leader(jobs::Flush());
     if (!archived) progress.warn("the newest writes may not be archived: " + archived.error().text);
     out.grows = archived.has_value();
     out.lags = !archived;
   }
-  wire::JsonValue listing = keyless ? job("catalog") : job("catalog", out.repository);
+  jobs::ListBackups listing = keyless ? jobs::ListBackups() : order_for<jobs::ListBackups>(out.repository);
   auto catalog = site.run(site.any_member(), listing);
   if (!catalog && its_own && catalog.error().exit == Exit::refused && place.stanza.empty())
     catalog.error().next = fmt::format(
@@ -100,7 +102,8 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
   if (its_own && !site.stanza_is_closed() && leader_timeline(site.action->before) < out.catalog.archive.timeline) {
     const uint32_t timeline = leader_timeline(site.action->look_again(2s));
     if (timeline != 0 && timeline < out.catalog.archive.timeline) {
-      catalog = site.run(site.any_member(), listing.set("timeline", int64_t{timeline}));
+      listing.timeline = timeline;
+      catalog = site.run(site.any_member(), listing);
       if (!catalog) return std::unexpected(catalog.error());
       out.catalog = backup::catalog_of(*catalog);
       out.timeline = timeline;
