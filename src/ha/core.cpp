@@ -39,6 +39,7 @@ Decision Core::Impl::decide(const View& view) {
   if (!std::exchange(started, true)) inherit_from_previous_agent(*this, step);
   server.observe(step);
   observe_completions(*this, step);
+  requests.observe_start(step);
   member_key.note_crashed_process(step);
   if (step.has_keys()) {
     observe_keys(*this, step);

@@ -8,17 +8,38 @@ namespace pgdba::ha {
 
 void Requests::completed(Step& step, const Finished& finished) {
   if (finished.is<StopPg>() && finished.ok() && restart_) stopped_for_restart_ = true;
-  if (!finished.is<StartPg>() || finished.dropped() || !stopped_for_restart()) return;
-  const std::string text = finished.ok() ? "restarted successfully" : "restart failed: " + finished.done.text;
-  step.emit(Answer{*restart_, finished.ok(), text}, "PostgreSQL was restarted");
-  answered_restart_ = std::exchange(restart_, std::nullopt);
+  if (!finished.is<StartPg>() || finished.dropped() || (!restart_ && !starting_restart_)) return;
+  // Also without a stop: the server may have been unable to start before the request.
+  if (!finished.ok()) return fail_restart(step, finished.done.text);
+  watches_start_ = true;
+  if (!stopped_for_restart()) return;
+  starting_restart_ = answered_restart_ = std::exchange(restart_, std::nullopt);
   stopped_for_restart_ = false;
 }
 
+void Requests::observe_start(Step& step) {
+  if (!watches_start_ || !step.pg_is_current()) return;
+  // After a deliberate stop, for example because the leader has changed, the next start decides.
+  if (step.stopped() && step.pg().exit_unexpected) return fail_restart(step, "PostgreSQL exited during startup");
+  if (step.pg().process != model::PgProcess::running) return;
+  watches_start_ = false;
+  if (const auto id = std::exchange(starting_restart_, std::nullopt))
+    step.emit(Answer{*id, true, "restarted successfully"}, "PostgreSQL was restarted");
+}
+
+void Requests::fail_restart(Step& step, const std::string& cause) {
+  watches_start_ = stopped_for_restart_ = false;
+  if (!restart_ && !starting_restart_) return;
+  answered_restart_ = std::exchange(restart_ ? restart_ : starting_restart_, std::nullopt);
+  step.emit(Answer{*answered_restart_, false, "restart failed: " + cause}, "PostgreSQL did not start");
+}
+
 void Requests::drop_abandoned_restart(const Step& step) {
-  if (!restart_ || stopped_for_restart_ || step.under_way<StopPg>()) return;
-  if (std::ranges::none_of(step.view.requests, [&](const Request& request) { return restart_ == request.id; }))
-    restart_.reset();
+  const auto awaited = [&](const std::optional<uint64_t>& id) {
+    return std::ranges::any_of(step.view.requests, [&](const Request& request) { return id == request.id; });
+  };
+  if (!awaited(starting_restart_)) starting_restart_.reset();
+  if (!awaited(restart_) && !stopped_for_restart_ && !step.under_way<StopPg>()) restart_.reset();
 }
 
 void Requests::receive_shutdown(Step& step, const Request& request) {
@@ -32,10 +53,10 @@ void Requests::receive_shutdown(Step& step, const Request& request) {
 
 void Requests::receive_restart(Step& step, const Request& request) {
   if (restart_ == request.id || answered_restart_ == request.id) return;
-  if (restart_)
+  if (restart_ || starting_restart_)
     return void(step.emit(Answer{request.id, false, "restart already in progress"}, "another request is in progress"));
   restart_ = request.id;
-  stopped_for_restart_ = false;
+  watches_start_ = stopped_for_restart_ = false;
 }
 
 void Requests::refuse_restart(Step& step, const std::string& why) {

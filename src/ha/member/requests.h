@@ -1,6 +1,9 @@
 // The operator's pending requests to shut down, restart or reinitialize this member.
 //
 // Invariant: a restart or reinitialization is answered once, although the view can show it again after the answer.
+//
+// Invariant: a restart succeeds only when the new server has been observed to run. StartPg completes earlier, when the
+// postmaster has its sockets, and recovery can still fail after that.
 #pragma once
 
 #include <optional>
@@ -24,7 +27,9 @@ class Requests {
   };
 
   void completed(Step& step, const Finished& finished);
-  // Forgets a restart that has not begun and whose client no longer waits.
+  // Answers a restart when the server that was started for it runs, or has exited.
+  void observe_start(Step& step);
+  // Forgets a restart whose client no longer waits, unless the server is down because of it.
   void drop_abandoned_restart(const Step& step);
   void receive_shutdown(Step& step, const Request& request);
   void receive_restart(Step& step, const Request& request);
@@ -46,9 +51,13 @@ class Requests {
   bool take_canceled_copy() { return std::exchange(canceled_copy_, false); }
 
  private:
+  void fail_restart(Step& step, const std::string& cause);
+
   std::optional<Shutdown> shutdown_;
   std::optional<uint64_t> restart_;
   bool stopped_for_restart_ = false;
+  std::optional<uint64_t> starting_restart_;  // it has been carried out, and only its answer is pending
+  bool watches_start_ = false;                // a server was started during a restart request, and does not run yet
   std::optional<uint64_t> answered_restart_;
   std::optional<Reinitialization> reinitialization_;
   std::optional<uint64_t> answered_reinitialization_;

@@ -20,12 +20,40 @@ TEST(RequestsPart, AnswersARestartOnce) {
   EXPECT_FALSE(it.emitted<Answer>());
   it.step().emit(StartPg{false}, "restart");
   it.finish_for<StartPg>(requests);
+  it.pg.process = model::PgProcess::starting;
+  requests.observe_start(it.same_step());
+  requests.receive_restart(it.same_step(), restart);
+  EXPECT_FALSE(requests.restart_requested() || it.emitted<Answer>());
+  it.pg.process = model::PgProcess::running;
+  requests.observe_start(it.step());
   EXPECT_TRUE(it.emitted<Answer>().value().ok);
 
   requests.receive_restart(it.step(), restart);
   EXPECT_FALSE(requests.restart_requested() || it.emitted<Answer>());
   requests.receive_restart(it.step(), {2, Request::Kind::restart, false});
   EXPECT_TRUE(requests.restart_requested());
+}
+
+// A replica whose recovery failed was reported as "restarted successfully", and one that was already down got no
+// answer.
+TEST(RequestsPart, FailsARestartWhoseServerDoesNotRun) {
+  for (const bool was_running : {true, false}) {
+    for (const Outcome start : {Outcome::done, Outcome::failed}) {
+      Scene it("b");
+      Requests requests;
+      if (!was_running) it.stop_server();
+      requests.receive_restart(it.step(), {1, Request::Kind::restart, false});
+      if (requests.stop_standby_for_restart(it.step())) it.finish_for<StopPg>(requests);
+      it.stop_server();
+      it.pg.exit_unexpected = true;
+      it.step().emit(StartPg{false}, "restart");
+      it.finish_for<StartPg>(requests, start);
+      requests.observe_start(it.same_step());
+      EXPECT_FALSE(it.emitted<Answer>().value().ok);
+      requests.observe_start(it.step());
+      EXPECT_FALSE(requests.restart_requested() || it.emitted<Answer>());
+    }
+  }
 }
 
 TEST(RequestsPart, AnswersAReinitializationOnce) {
