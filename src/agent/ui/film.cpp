@@ -44,6 +44,22 @@ bool calm(const ClusterView& view) {
                               [](const auto& promise) { return promise.second.value.state == Promise::State::active; });
 }
 
+Duration ttl_of(const ClusterView& view) {
+  return view.config ? view.config->value.timings.ttl : model::DynamicConfig().timings.ttl;
+}
+
+// Twice the longest interval between heartbeats.
+Duration longest_silence(const ClusterView& view) {
+  return ttl_of(view) / 3;
+}
+
+bool leader_serves(const ClusterView& view) {
+  if (!view.leader || !view.term) return false;
+  const auto leader = view.members.find(view.leader->value);
+  return leader != view.members.end() && leader->second.value.state == model::PgState::running &&
+         leader->second.value.ready_term >= view.term->value.term;
+}
+
 std::optional<Step> step_of(const JsonValue& json) {
   const std::string word = json.text("what");
   const auto* found = std::ranges::find(kWords, word, &std::pair<What, std::string_view>::second);
@@ -53,8 +69,10 @@ std::optional<Step> step_of(const JsonValue& json) {
 
 }  // namespace
 
-Film::Seen Film::note(const ClusterView& view) {
+Film::Seen Film::note(const ClusterView& view, WallTime now) {
   Seen out;
+  out.at = now;
+  out.serves = leader_serves(view);
   if (view.leader) out.leader = view.leader->value;
   if (view.term) out.term = view.term->value.term;
   if (view.beat) out.beat = view.beat->mod;
@@ -66,26 +84,52 @@ Film::Seen Film::note(const ClusterView& view) {
 }
 
 void Film::see(const ClusterView& view, WallTime now) {
-  std::optional<Seen> last = std::exchange(seen_, note(view));
+  std::optional<Seen> last = std::exchange(seen_, note(view, now));
   if (!last) return;
-  if (seen_->beat != last->beat && view.leader) last_beat_ = now;
-  if (view.term && view.term->value.cause == "standby") last_beat_.reset();  // a standby leader writes no heartbeat
+  const bool was_playing = now_playing_.has_value();
+  if (now < last->at || now > last->at + longest_silence(view)) measurable_ = false;  // events may have arrived late
+  see_heartbeat(view, *last, now);
   see_doubts(view, *last, now);
   see_switchover(view, *last, now);
   see_lock(view, *last, now);
   if (!now_playing_) return;
+  if (!was_playing) measurable_ = begins_outage(view, *last, now);
+  if (view.term && view.term->value.term == now_playing_->term) now_playing_->timeline = view.term->value.timeline;
   auto winner = view.members.find(now_playing_->to);
   if (now_playing_->term != 0 && winner != view.members.end() &&
       winner->second.value.ready_term >= now_playing_->term) {
     add(What::serves, now, now_playing_->to);
     now_playing_->serves_at = now;
+    if (measurable_)
+      now_playing_->outage = std::chrono::milliseconds(unix_ms(now) - unix_ms(now_playing_->steps[0].at));
     finish();
   } else if (now_playing_->term == 0 && calm(view)) {
     now_playing_.reset();  // a false alarm
   }
 }
 
+void Film::see_heartbeat(const ClusterView& view, const Seen& before, WallTime now) {
+  if (view.term && view.term->value.cause == "standby") return last_beat_.reset();  // it writes no heartbeat
+  if (seen_->beat == before.beat || !view.leader || seen_->term != before.term) return;
+  if (last_beat_ && now > *last_beat_ + longest_silence(view)) doubted_until_ = now + ttl_of(view);
+  // The suspected leader is alive, so the suspicion does not show when it stopped serving.
+  if (now_playing_ && now_playing_->term == 0 && now_playing_->steps[0].what == What::suspects) measurable_ = false;
+  last_beat_ = now;
+}
+
+// Whether clients were served until the first step of the change that has just begun.
+bool Film::begins_outage(const ClusterView& view, const Seen& before, WallTime now) const {
+  if (now_playing_->term != 0 || !view.term) return false;
+  if (view.term->value.cause == "standby") return true;  // the page shows it as the duration of the election
+  if (!before.serves || !last_beat_ || now > *last_beat_ + longest_silence(view) || now < doubted_until_) return false;
+  const Step& first = now_playing_->steps[0];
+  if (first.what == What::drains) return true;
+  // With the replica lease, a suspicion can follow a timeout. The leader's own can follow a hang.
+  return first.what == What::suspects && first.who != before.leader && view.term->value.failure_timeout == Duration{};
+}
+
 void Film::add(What what, WallTime now, std::string who, std::string text) {
+  if (what == What::trusts || what == What::called_off) measurable_ = false;  // clients may be served again
   if (!now_playing_) {
     now_playing_.emplace();
     now_playing_->silent_since = what == What::drains ? now : last_beat_.value_or(now);
@@ -131,8 +175,17 @@ void Film::see_lock(const ClusterView& view, const Seen& before, WallTime now) {
   if (!view.term || view.term->value.term <= before.term || view.term->value.from.empty()) return;
   const model::TermRecord& record = view.term->value;
   if (record.cause == "standby" && record.from == record.leader) return;
+  const auto is_this_change = [&](const Scene& scene) {
+    return scene.term == record.term && scene.from == record.from && scene.to == record.leader;
+  };
+  // The key returns when the leader restores what etcd has lost.
+  if (!scenes_.empty() && is_this_change(scenes_.back())) return now_playing_.reset();
+  if (now_playing_ && is_this_change(*now_playing_)) return;
   if (now_playing_ && now_playing_->term != 0) finish();  // the one before never served
+  if (record.term != before.term + 1) measurable_ = false;
   add(What::takes_over, now, record.leader);
+  last_beat_.reset();
+  doubted_until_ = {};
   now_playing_->term = record.term;
   now_playing_->from = record.from;
   now_playing_->to = record.leader;
@@ -143,6 +196,7 @@ void Film::see_lock(const ClusterView& view, const Seen& before, WallTime now) {
 void Film::finish() {
   scenes_.push_back(std::move(*now_playing_));
   now_playing_.reset();
+  measurable_ = false;
   if (scenes_.size() > kMostScenes) scenes_.pop_front();
   ++edition_;
 }
@@ -164,6 +218,7 @@ JsonValue Film::to_json() const {
         .set("timeline", int64_t{scene.timeline});
     item.set("silent_since", unix_ms(scene.silent_since))
         .set("serves_at", scene.serves_at ? JsonValue(unix_ms(*scene.serves_at)) : JsonValue());
+    item.set("outage_ms", scene.outage ? JsonValue(to_ms(*scene.outage)) : JsonValue());
     out.add(item.set("steps", std::move(steps)));
   }
   return out;
@@ -180,6 +235,7 @@ void Film::load(const JsonValue& json) {
     scene.timeline = static_cast<uint32_t>(item.integer("timeline"));
     scene.silent_since = from_unix_ms(item.integer("silent_since"));
     if (auto at = item["serves_at"].as_integer()) scene.serves_at = from_unix_ms(*at);
+    if (auto ms = item["outage_ms"].as_integer()) scene.outage = std::chrono::milliseconds(*ms);
     if (const auto* steps = item["steps"].as_list()) {
       for (const JsonValue& step : *steps) {
         if (auto read = step_of(step); read && scene.steps.size() < kMostSteps) scene.steps.push_back(std::move(*read));

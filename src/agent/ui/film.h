@@ -2,6 +2,10 @@
 //
 // It is derived from the contents of etcd, so every member has the whole timeline, whichever member failed. It holds at
 // most kMostScenes changes of at most kMostSteps steps.
+//
+// Invariant: a change has an outage only if this member saw both its beginning and its end when they happened. etcd
+// shows the beginning in two cases: a planned change, and replicas that find a leader's ports closed. A missing
+// heartbeat does not show when PostgreSQL stopped serving, and a heartbeat does not show that it serves.
 #pragma once
 
 #include <deque>
@@ -45,6 +49,7 @@ struct Scene {
   uint32_t timeline = 0;
   WallTime silent_since{};            // the last sign of the old leader, or the beginning of a planned change
   std::optional<WallTime> serves_at;  // nullopt: it never did
+  std::optional<Duration> outage;     // from the first step to `serves_at`; nullopt: not known
   std::vector<Step> steps;
   bool operator==(const Scene&) const = default;
 };
@@ -66,10 +71,14 @@ class Film {
   struct Seen {  // of the view before
     std::string leader;
     model::Term term = 0;
+    WallTime at{};
+    bool serves = false;  // the leader reported that it accepts clients
     model::Revision beat = 0, switchover = 0, released = 0;
     std::map<std::string, model::Revision> suspects, promises;
   };
-  static Seen note(const model::ClusterView& view);
+  static Seen note(const model::ClusterView& view, WallTime now);
+  void see_heartbeat(const model::ClusterView& view, const Seen& before, WallTime now);
+  [[nodiscard]] bool begins_outage(const model::ClusterView& view, const Seen& before, WallTime now) const;
   void add(Step::What what, WallTime now, std::string who, std::string text = {});
   void see_doubts(const model::ClusterView& view, const Seen& before, WallTime now);
   void see_switchover(const model::ClusterView& view, const Seen& before, WallTime now);
@@ -78,7 +87,9 @@ class Film {
 
   std::optional<Seen> seen_;
   std::optional<WallTime> last_beat_;
+  WallTime doubted_until_{};  // heartbeats were interrupted, so the leader may have stopped without reporting it
   std::optional<Scene> now_playing_;
+  bool measurable_ = false;  // the outage of `now_playing_`
   std::deque<Scene> scenes_;
   uint64_t edition_ = 0;
 };

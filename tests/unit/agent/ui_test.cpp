@@ -28,6 +28,9 @@ struct Cluster {
     view.term = keyed(model::TermRecord{7, "a", "c", "failover", 3});
     for (const char* name : {"a", "b", "c"}) view.members[name] = keyed(model::Member());
     view.members["a"].value.ready_term = 7;
+    view.members["a"].value.state = model::PgState::running;
+    view.config = keyed(model::DynamicConfig());
+    view.config->value.timings.ttl = 10s;
     show(0);
     beat(100);
   }
@@ -86,6 +89,7 @@ TEST(Film, a_lost_leader_from_its_last_beat_to_the_first_write) {
   EXPECT_EQ(scene.cause, "failover");
   EXPECT_EQ(scene.silent_since, at(600));
   EXPECT_EQ(scene.serves_at, at(1500));
+  EXPECT_EQ(scene.outage, 500ms);
   EXPECT_EQ(steps_of(scene),
             (std::vector{What::suspects, What::suspects, What::promises, What::takes_over, What::serves}));
   EXPECT_EQ(scene.steps[0].text, "connection ended, ports refuse");
@@ -108,6 +112,7 @@ TEST(Film, a_planned_change_counts_from_when_clients_are_held) {
   cluster.serve("c", 2600);
   ASSERT_EQ(cluster.film.scenes().size(), 1u);
   EXPECT_EQ(cluster.film.scenes()[0].silent_since, at(2000));
+  EXPECT_EQ(cluster.film.scenes()[0].outage, 600ms);
   EXPECT_EQ(steps_of(cluster.film.scenes()[0]),
             (std::vector{What::drains, What::stopped, What::takes_over, What::serves}));
 }
@@ -126,6 +131,37 @@ TEST(Film, a_false_alarm_is_no_scene) {
   ASSERT_EQ(cluster.film.scenes().size(), 1u);
   EXPECT_EQ(steps_of(cluster.film.scenes()[0]), (std::vector{What::lease_ended, What::takes_over, What::serves}));
   EXPECT_EQ(cluster.film.scenes()[0].silent_since, at(9000));
+  EXPECT_FALSE(cluster.film.scenes()[0].outage) << "the leader may have served until its lease expired";
+}
+
+// After 30 s without etcd, the page reported the time since a heartbeat that had been committed late.
+TEST(Film, has_no_outage_unless_its_beginning_and_end_were_seen) {
+  const auto outage = [](int last_beat, int suspected, int served, model::PgState leader = model::PgState::running) {
+    Cluster cluster;
+    cluster.view.members["a"].value.state = leader;
+    cluster.beat(last_beat);
+    cluster.view.suspects["b"] = cluster.keyed(model::Suspicion{7, "a", "ports refuse"});
+    cluster.show(suspected);
+    cluster.take_over("b", "failover", suspected + 100);
+    cluster.serve("b", served);
+    return cluster.film.scenes().at(0).outage;
+  };
+  EXPECT_EQ(outage(1000, 1200, 2000), 800ms);
+  EXPECT_FALSE(outage(30'000, 30'200, 31'000)) << "heartbeats were interrupted";
+  EXPECT_FALSE(outage(1000, 30'200, 31'000)) << "the suspicion was written late";
+  EXPECT_FALSE(outage(1000, 1200, 31'000)) << "this member received nothing in between";
+  EXPECT_FALSE(outage(1000, 1200, 2000, model::PgState::stopped)) << "it was stopped in a pause";
+}
+
+TEST(Film, a_restored_term_is_not_another_change) {
+  Cluster cluster;
+  cluster.take_over("b", "failover", 1000);
+  cluster.serve("b", 1100);
+  const model::ClusterView complete = std::exchange(cluster.view, {});
+  cluster.show(2000);
+  cluster.view = complete;
+  cluster.show(3000);
+  EXPECT_EQ(cluster.film.scenes().size(), 1u);
 }
 
 TEST(Film, has_a_limit_and_comes_back_from_its_json) {
@@ -228,7 +264,7 @@ TEST(Access, pages_of_other_sites_change_nothing) {
 TEST(Page, is_complete_and_small) {
   size_t size = 0;
   for (const char* name : {"index.html", "style.css", "main.js", "picture.js", "curves.js", "film.js", "orders.js",
-                           "words.js", "icon.svg", "parts.js"}) {
+                           "words.js", "icon.svg", "parts.js", "events.js", "results.js", "conditions.js", "api.js"}) {
     const Page* page = find_page(name);
     ASSERT_NE(page, nullptr) << name;
     EXPECT_FALSE(page->text.empty()) << name;
@@ -237,7 +273,8 @@ TEST(Page, is_complete_and_small) {
   EXPECT_LT(size, 150'000u);
   EXPECT_EQ(find_page("../../etc/passwd"), nullptr);
   for (const char* markup : {"innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("}) {
-    for (const char* name : {"main.js", "picture.js", "curves.js", "film.js", "orders.js", "words.js", "parts.js"}) {
+    for (const char* name : {"main.js", "picture.js", "curves.js", "film.js", "orders.js", "words.js", "parts.js",
+                             "events.js", "results.js", "conditions.js", "api.js"}) {
       EXPECT_EQ(find_page(name)->text.find(markup), std::string_view::npos) << name << " uses " << markup;
     }
   }
