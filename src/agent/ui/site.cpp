@@ -71,7 +71,11 @@ Task<net::Response> Site::answer(const net::Request& request, const net::PeerAdd
     const wire::JsonValue count = co_await live_.transactions();
     co_return rest::json_response(wire::format_json_value(count, JsonStyle::compact));
   }
-  if (path == "/ui/events") co_return plain(503, "too many pages are open on this member; try another member");
+  if (path == "/ui/events") {
+    net::Response full = plain(503, "too many pages are open on this member; try another member");
+    full.headers.emplace_back("Pgdba-Code", "too_many_pages");  // for the page's translation
+    co_return full;
+  }
   if (path == "/ui/") {  // the page's links are relative, for proxies that put it elsewhere
     net::Response there = plain(308, "");
     there.reason = "Permanent Redirect";

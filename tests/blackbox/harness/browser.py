@@ -87,6 +87,11 @@ class Browser:
     def open(self, url):
         self._call("Page.navigate", url=url)
 
+    def block(self, pattern):
+        """Requests to matching URLs fail."""
+        self._call("Network.enable")
+        self._call("Network.setBlockedURLs", urls=[pattern])
+
     def resize(self, width, height, phone=False):
         self._call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=phone)
 
@@ -109,6 +114,16 @@ class Browser:
         """As a person does: on what is visible and enabled."""
         self.wait(f"(() => {{ const it = document.querySelector({json.dumps(selector)}); return !!it && it.offsetParent !== null && !it.disabled; }})()")
         self.run(f"document.querySelector({json.dumps(selector)}).click()")
+
+    def middle(self, selector):
+        """The position of an element, after scrolling to it."""
+        return self.run(f"""(it => {{ it.scrollIntoView({{block: 'center'}}); const box = it.getBoundingClientRect();
+          return [box.x + box.width / 2, box.y + box.height / 2]; }})(document.querySelector({json.dumps(selector)}))""")
+
+    def click_at(self, x, y, count=1):
+        """With the mouse, on whatever is there. `count` is 2 for the second half of a double click."""
+        for kind in ("mousePressed", "mouseReleased"):
+            self._call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=count)
 
     def type(self, selector, text):
         self.run(f"document.querySelector({json.dumps(selector)}).focus()")

@@ -17,6 +17,7 @@ from harness.browser import Browser
 from harness.client import Session, Unreachable, ask
 from harness.journal import CheckedThread
 from harness.nodes import three, write
+from harness.page import confirm, credentials, log_in, newest_scene, order, result, says
 from harness.timing import record_time
 from harness.waiting import wait_until
 
@@ -26,19 +27,6 @@ SHOWN = """Object.fromEntries([...document.querySelectorAll('#members tr')].map(
   role: row.querySelector('[data-what=role]').textContent, state: row.querySelector('[data-what=state]').textContent,
   follows: row.querySelector('[data-what=follows]').textContent}]))"""
 ROLES = {"leader": "leader", "quorum_standby": "replica, in the sync set", "replica": "replica", None: "–"}
-
-
-@pytest.fixture
-def browser(folder):
-    with Browser(folder) as one:
-        yield one
-
-
-def says(browser, selector, text, seconds=60):
-    def shown():
-        assert text in (browser.text(selector) or ""), browser.text("body")
-        return True
-    wait_until(f"{selector} says {text}", seconds, shown, every=0.2)
 
 
 def photograph(browser, name):
@@ -86,27 +74,6 @@ def same_as_status(browser, cluster):
     return True
 
 
-def log_in(browser, cluster):
-    with open(os.path.join(cluster.data_dir, "curlrc")) as file:
-        user, password = re.search(r'user = "(.*?):(.*)"', file.read()).groups()
-    browser.click("#account")
-    browser.type("#login [name=user]", user)
-    browser.type("#login [name=password]", "wrong")
-    browser.press("Enter")
-    browser.wait("document.querySelector('#login-problem').textContent.includes('not authenticated')")
-    assert browser.text("[data-order]") is None, "there are buttons before the login"
-    browser.run("document.querySelector('#login [name=password]').value = ''")
-    browser.type("#login [name=password]", password)
-    browser.press("Enter")
-    browser.wait("!document.querySelector('#login').open && document.querySelectorAll('[data-order]').length > 0")
-
-
-def newest_scene(browser, old, new):
-    """The first change of leader in the list, once it is that one."""
-    browser.wait(f"document.querySelector('#film summary b')?.textContent === '{old} → {new}'")
-    return browser.text("#film details")
-
-
 def test_the_page_follows_a_switchover_a_kill_and_a_lost_etcd(cluster, browser, acknowledged):
     old, (watched, new) = cluster.primary(), cluster.replicas()
     browser.open(f"http://127.0.0.1:{watched.rest_port}/ui")
@@ -115,24 +82,25 @@ def test_the_page_follows_a_switchover_a_kill_and_a_lost_etcd(cluster, browser, 
     browser.wait("document.querySelectorAll('#etcd li').length === 3 && !document.querySelector('#etcd .bad')")
     assert browser.run("document.querySelectorAll('path.stream').length") == 2
 
-    log_in(browser, cluster)
-    browser.click(f"#orders [data-member={new.name}] [data-order=switchover]")
-    assert "No acknowledged write is lost" in browser.text("#confirm")
-    browser.click("#confirm-do")
+    log_in(browser, *credentials(cluster))
+    assert "No acknowledged write is lost" in order(browser, "switchover", new.name)
+    confirm(browser)
     wait_until("the switchover has happened", 60, new.is_primary)
     scene = newest_scene(browser, old.name, new.name)
     assert "prepares to hand over" in scene and "writes resume" in scene, scene
     cluster.wait_healthy()
     wait_until("page and status agree", 30, lambda: same_as_status(browser, cluster))
-    assert "Successfully switched over" in browser.text("#answer")
+    assert result(browser, new.name) == ("done", f"{new.name} is now the leader.")
 
-    browser.click("[data-order=pause]")
-    browser.click("#confirm-do")
+    order(browser, "pause")
+    confirm(browser)
+    assert result(browser) == ("done", "The cluster is paused.")
     browser.wait("document.querySelector('#problems').textContent.includes('Paused')")
     assert cluster.status()["pause"] is True
-    browser.click("[data-order=resume]")
-    browser.click("#confirm-do")
-    wait_until("nothing is paused", 30, lambda: cluster.status()["pause"] is False)
+    order(browser, "resume")
+    confirm(browser)
+    assert result(browser) == ("done", "The cluster has resumed.")
+    assert cluster.status()["pause"] is False
 
     before = len(acknowledged) - 1
     cluster.act("kill", new.name)
@@ -162,7 +130,8 @@ def test_the_page_follows_a_switchover_a_kill_and_a_lost_etcd(cluster, browser, 
     cluster.act("kill", "etcd1")
     browser.wait("document.querySelector('#etcd [data-member=etcd1]')?.textContent.includes('not responding')")
     cluster.act("kill", "etcd2")
-    says(browser, "#health", "etcd is unreachable")
+    says(browser, "#problems", "cannot reach etcd")
+    assert browser.text("#health") != "healthy"
     wait_until("nobody is primary", 60, lambda: not cluster.primaries())
     assert "leader" not in [member["role"] for member in browser.run(SHOWN).values()]
     says(browser, "#etcd [data-member=etcd2]", "not responding")

@@ -1,5 +1,5 @@
 // The members as boxes, those that stream below whom they stream from. A member keeps its box, which glides when its place changes.
-import { bytes, has, make, say } from './words.js';
+import { bytes, has, make, say, stateText } from './words.js';
 
 const HEIGHT = 74, GAP = 46;
 const boxes = new Map();
@@ -81,7 +81,7 @@ export function drawPicture(picture = last) {
     const letters = Math.floor((at.size - 20) / 9);
     name.textContent = member.name.length > letters ? `${member.name.slice(0, letters - 1)}…` : member.name;
     role.textContent = roleText(member);
-    const word = member.stalled ? say('stalled') : member.state;
+    const word = member.stalled ? say('stalled') : stateText(member.state);
     state.textContent = leads || member.lag_bytes == null ? word : `${word}, ${bytes(member.lag_bytes)}`;
     if (member.follows && found.has(member.follows)) {
       lines.append(make('path', { d: line(found.get(member.follows), at, narrow), class: `stream${member.stalled || member.lag_bytes > 2 ** 24 ? ' late' : ''}` }));
