@@ -111,7 +111,8 @@ void Film::see(const ClusterView& view, WallTime now) {
 void Film::see_heartbeat(const ClusterView& view, const Seen& before, WallTime now) {
   if (view.term && view.term->value.cause == "standby") return last_beat_.reset();  // it writes no heartbeat
   if (seen_->beat == before.beat || !view.leader || seen_->term != before.term) return;
-  if (last_beat_ && now > *last_beat_ + longest_silence(view)) doubted_until_ = now + ttl_of(view);
+  if (last_beat_ && now > *last_beat_ + longest_silence(view))
+    doubted_until_ = now + std::chrono::ceil<WallTime::duration>(ttl_of(view));
   // The suspected leader is alive, so the suspicion does not show when it stopped serving.
   if (now_playing_ && now_playing_->term == 0 && now_playing_->steps[0].what == What::suspects) measurable_ = false;
   last_beat_ = now;
