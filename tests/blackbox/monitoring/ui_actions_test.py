@@ -48,14 +48,14 @@ def test_results_name_their_member_and_follow_the_action(cluster, browser):
         says(browser, "#answer", "backup_label")
         order(browser, "reinitialize", broken.name)
         confirm(browser)
-        assert result(browser, broken.name) == ("done", f"{broken.name} was reinitialized and is replicating.")
+        assert result(browser, broken.name) == ("done", f"{broken.name} was reinitialized and began to replicate.")
         assert broken.sql("select status from pg_stat_wal_receiver") == ("streaming",)
     cluster.wait_healthy()
     for member in (other, leader):
         before = member.postmaster().pid
         order(browser, "restart", member.name)
         confirm(browser)
-        assert result(browser, member.name) == ("done", f"{member.name} was restarted and is running.")
+        assert result(browser, member.name) == ("done", f"{member.name} was restarted and returned to service.")
         assert member.postmaster().pid != before and member.sql("select 1") == ("1",)
 
 
@@ -153,9 +153,9 @@ def test_actions_over_https_on_servers(servers, folder):
         log_in(browser, "pgdba", db3.command("cat", "/etc/pgdba/prod/secrets/rest").out.strip())
         order(browser, "restart", "db2")
         confirm(browser)
-        assert result(browser, "db2") == ("done", "db2 was restarted and is running.")
+        assert result(browser, "db2") == ("done", "db2 was restarted and returned to service.")
         says(browser, "#sync", "db2, db3")
         assert "sessions" in order(browser, "switchover", "db2")
         confirm(browser)
-        assert result(browser, "db2") == ("done", "db2 is now the leader.")
+        assert result(browser, "db2") == ("done", "db2 became the leader.")
         assert db2.psql("select host(inet_server_addr())").out.strip() == db2.address

@@ -90,16 +90,16 @@ def test_the_page_follows_a_switchover_a_kill_and_a_lost_etcd(cluster, browser, 
     assert "prepares to hand over" in scene and "writes resume" in scene, scene
     cluster.wait_healthy()
     wait_until("page and status agree", 30, lambda: same_as_status(browser, cluster))
-    assert result(browser, new.name) == ("done", f"{new.name} is now the leader.")
+    assert result(browser, new.name) == ("done", f"{new.name} became the leader.")
 
     order(browser, "pause")
     confirm(browser)
-    assert result(browser) == ("done", "The cluster is paused.")
+    assert result(browser) == ("done", "The cluster was paused.")
     browser.wait("document.querySelector('#problems').textContent.includes('Paused')")
     assert cluster.status()["pause"] is True
     order(browser, "resume")
     confirm(browser)
-    assert result(browser) == ("done", "The cluster has resumed.")
+    assert result(browser) == ("done", "The cluster was resumed.")
     assert cluster.status()["pause"] is False
 
     before = len(acknowledged) - 1

@@ -57,10 +57,10 @@ function outcomeOf(action) {
   return [answer && unanswered(answer) ? 'unanswered' : 'running'];
 }
 
-// Without a current picture, the member's last state is not shown.
+// Without a current picture, a member's last state or an earlier success could be taken for the present.
 export function drawResults(current) {
   const place = document.getElementById('answer');
-  const lines = [...actions.values()].map(action => {
+  const lines = [...actions.values()].filter(action => current || action.end !== 'done').map(action => {
     if (Date.now() > action.until) action.end ??= 'timeout';
     const [outcome, cause] = outcomeOf(action);
     const values = { ...action, action: say(`action_${action.kind}`, action) };
