@@ -106,10 +106,12 @@ Task<void> SettingsCheck::poll() {
 
 void SettingsCheck::describe(wire::PgdbaStatus& status) const {
   if (bad_setting_ && checked_ == local_.server().inputs()) status.bad_setting = bad_setting_;
-  if (failed_checks_ >= kFailedChecksBeforeWarning) status.warnings.push_back(check_error_);
-  status.warnings.insert(status.warnings.end(), debian_warnings_.begin(), debian_warnings_.end());
+  if (failed_checks_ >= kFailedChecksBeforeWarning)
+    status.conditions.push_back(model::condition("settings_not_validated", check_error_));
+  for (const std::string& warning : debian_warnings_)
+    status.conditions.push_back(model::condition("debian_cluster", warning));
   if (read_only_ && node_.believes_leader())
-    status.warnings.push_back(fmt::format("{} is on, so the primary rejects writes by default", kReadOnlySetting));
+    status.conditions.push_back(model::condition("read_only_default", kReadOnlySetting));
 }
 
 void SettingsCheck::check_access(const model::DynamicConfig& proposed, const std::string& json, wire::JsonValue& errors,
@@ -183,8 +185,9 @@ Task<Result<wire::JsonValue>> SettingsCheck::compare(std::optional<model::Dynami
     (existed || was_hidden ? warnings : errors).add(after->fault->text);
   }
   if (!proposed) co_return wire::JsonValue().set("errors", errors).set("warnings", warnings);
-  for (const std::string& message : after->rejected) {
-    if (std::ranges::find(before->rejected, message) != before->rejected.end()) continue;
+  for (const model::Condition& rejected : after->rejected) {
+    if (std::ranges::contains(before->rejected, rejected)) continue;
+    const std::string& message = rejected.text;
     // Another version of PostgreSQL may have a parameter that this one does not know.
     const bool unknown = message.find("unrecognized configuration parameter") != std::string::npos;
     (unknown ? warnings : errors).add(message.substr(message.find(": ") + 2));
