@@ -104,6 +104,7 @@ const STATES = {
   restarting: '正在重启', 'start failed': '启动失败', 'stop failed': '停止失败', 'restart failed': '重启失败', 'creating replica': '正在创建副本',
   'initializing new cluster': '正在初始化集群', 'initdb failed': 'initdb 失败', 'running custom bootstrap script': '正在运行自定义引导脚本',
   'custom bootstrap failed': '自定义引导失败', 'starting after custom bootstrap': '自定义引导后正在启动', unreachable: '无法访问', missing: '失联', unknown: '未知',
+  unavailable: '不可用', 'not running': '未运行',
 };
 const SITUATIONS = {
   waits_for_etcd: '等待 etcd', demotes: '正在降级', reacquires_key: '正在重新获取主库锁', bootstrap_failed: '引导失败', leaves_newcomer: '代理正在退出',
