@@ -67,9 +67,6 @@ void add_problem_fact(const Sight& status, const Condition& problem, Fact fact, 
 void add_warning_fact(const Condition& warning, Fact fact, Facts& facts) {
   const std::string subject = warning.field("slot") + warning.field("file") + warning.field("setting");
   fact.set("subject", subject.empty() ? warning.code : subject);
-  // The finding names its member separately.
-  if (const std::string reporter = warning.field("reporters"); !reporter.empty())
-    fact.set("text", warning.text.substr(reporter.size() + 2));
   if (warning.is("setting_rejected") && !subject.empty()) {
     fact.set("removal", fmt::format("postgresql.parameters.{}=null", subject));
     fact.set("logs", doctor::fill("pgdba cluster config set {removal:shell}{flag}", fact));

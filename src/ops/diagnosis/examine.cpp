@@ -11,6 +11,7 @@
 #include "ops/config_access.h"
 #include "ops/diagnosis/doctor_facts.h"
 #include "ops/diagnosis/doctor_remedies.h"
+#include "ops/diagnosis/session_facts.h"
 #include "ops/diagnosis/slot_facts.h"
 #include "ops/diagnosis/vacuum_scan.h"
 #include "ops/recover.h"
@@ -225,6 +226,7 @@ Examination examine(Context& context, Rest& rest, const Deployment& deployment, 
   const Commands commands(deployment, status, seen.connections);
   ask_members(context, seen, commands, !seen.files.passfile.empty(), std::max<Duration>(timeout, kLeastForPostgres));
   dead_row_facts(context.loop, seen, commands, std::max<Duration>(timeout, kLeastForPostgres));
+  session_facts(context.loop, commands, std::max<Duration>(timeout, kLeastForPostgres), seen);
   setting_facts(seen.config, seen.facts);
   explain_slots(status, seen.config, seen.facts);
   return seen;
