@@ -80,7 +80,7 @@ Result<jobs::Staged> stage_job(Job& job, const jobs::Stage& order) {
   auto repository = job.repository(order);
   if (!repository) return std::unexpected(repository.error());
   if (auto removed = pg::discard_staged(job.layout); !removed) return std::unexpected(removed.error());
-  const RestoreOrder restore{order.label, order.moment, job.scratch.path + "/data", order.timeline};
+  const RestoreOrder restore{order.label, order.target, job.scratch.path + "/data", order.timeline};
   const std::string passwords = password_digest(job);  // first, so that it is not newer than the passwords below
   const NewHome home{job.member.bin_dir,
                      job.layout.in_run("r"),

@@ -117,7 +117,7 @@ Result<jobs::UriStyle> uri_style_job(Job& job, const jobs::DetectUriStyle& order
 }
 
 Result<void> mark_job(Job& job, const jobs::Mark& order) {
-  const std::string& directory = order.folder;
+  const std::string& directory = order.directory;
   if (!is_word(order.word) || !directory.starts_with('/'))
     return fail(Errc::denied, "a marker file requires an absolute directory path and an identifier");
   const std::string mark = fmt::format("{}/{}{}", directory, kMark, order.word);

@@ -191,10 +191,11 @@ struct Mark {
   using Reply = Nothing;
   enum class Step : uint8_t { put, find, remove };
   BOOST_DESCRIBE_NESTED_ENUM(Step, put, find, remove)
-  std::string folder, word;
+  static constexpr Renamed kRenamed{"directory", "folder"};
+  std::string directory, word;
   Step step = Step::put;
 };
-BOOST_DESCRIBE_STRUCT(Mark, (), (folder, word, step))
+BOOST_DESCRIBE_STRUCT(Mark, (), (directory, word, step))
 
 struct CreateStanza : NamedRepository {
   static constexpr std::string_view kJob = "create";
@@ -259,12 +260,13 @@ BOOST_DESCRIBE_STRUCT(CheckMovable, (), (postgres, bytes))
 struct Stage : NamedRepository {
   static constexpr std::string_view kJob = "stage";
   using Reply = Staged;
+  static constexpr Renamed kRenamed{"target", "moment"};
   std::string label;
-  RecoveryTarget moment;
+  RecoveryTarget target;
   uint32_t timeline = 0;                    // 0: the newest in the archive
   std::optional<std::string> new_stanza{};  // for the restored data
 };
-BOOST_DESCRIBE_STRUCT(Stage, (NamedRepository), (label, moment, timeline, new_stanza))
+BOOST_DESCRIBE_STRUCT(Stage, (NamedRepository), (label, target, timeline, new_stanza))
 
 struct DigestPasswords {
   static constexpr std::string_view kJob = "password_digest";

@@ -15,6 +15,7 @@
 #include <map>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <type_traits>
 #include <utility>
 #include <vector>
@@ -31,6 +32,11 @@ namespace pgdba::wire {
 template <class T>
 struct Nullable {
   std::optional<T> value{};
+};
+
+// As the static member `kRenamed` of a struct, gives one of its members another name in JSON.
+struct Renamed {
+  std::string_view member, field;
 };
 
 // The primary template is for structs. A specialization adds another type.
@@ -76,6 +82,13 @@ struct JsonCodec {
       boost::mp11::mp_for_each<describe::describe_members<T, describe::mod_public | describe::mod_inherited>>(visit);
   }
 
+  static std::string_view json_name(std::string_view member) {
+    if constexpr (requires { T::kRenamed; }) {
+      if (member == T::kRenamed.member) return T::kRenamed.field;
+    }
+    return member;
+  }
+
   static JsonValue write(const T& value) {
     JsonValue out = JsonValue::object();
     for_each_field([&](auto field) {
@@ -83,7 +96,7 @@ struct JsonCodec {
       if constexpr (requires { member.has_value(); }) {
         if (!member.has_value()) return;
       }
-      out.set(field.name, encode(member));
+      out.set(json_name(field.name), encode(member));
     });
     return out;
   }
@@ -93,8 +106,8 @@ struct JsonCodec {
     Result<void> done;
     for_each_field([&](auto field) {
       if (!done) return;
-      done = decode_into(json[field.name], out.*field.pointer);
-      if (!done) done.error() = std::move(done.error()).context(field.name);
+      done = decode_into(json[json_name(field.name)], out.*field.pointer);
+      if (!done) done.error() = std::move(done.error()).context(json_name(field.name));
     });
     return done;
   }

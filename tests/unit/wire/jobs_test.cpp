@@ -30,6 +30,7 @@ TEST(Jobs, orders_keep_the_fields_of_release_1_0_0) {
                            R"({"bin_dir":"/bin","set":{},"new_stanza":"s","job":"prepare"})", R"({"job":"state"})",
                            R"({"id":"0a","job":"rollback"})", R"({"id":"0a","job":"cancel"})"})
     EXPECT_EQ(read_order<UpgradeOrder>(text), text);
+  EXPECT_EQ(encode(Stage())["moment"].text("lsn"), "0/0");
 }
 
 TEST(Jobs, a_missing_or_mistyped_field_is_an_error) {
