@@ -261,7 +261,8 @@ Task<Result<bool>> Agent::await_reload(std::vector<std::string>& warnings, BootT
       co_return true;
     }
     // A single failure can be caused by load or by a change of role. The rendering is then repeated.
-    if (first_failure) co_return fail(Errc::unavailable, "could not reload PostgreSQL or confirm the reload: " + message);
+    if (first_failure)
+      co_return fail(Errc::unavailable, "could not reload PostgreSQL or confirm the reload: " + message);
     first_failure = failure;
   }
   co_return fail(Errc::timeout, "PostgreSQL has not reloaded yet");

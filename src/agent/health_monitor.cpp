@@ -21,6 +21,7 @@ constexpr Duration kHealthRound = 10s;
 constexpr Duration kHealthRoundWhileWatched = 4s;  // a round costs each member of etcd a request
 constexpr Duration kMemberResponse = 900ms;
 constexpr Duration kLoopBehind = 50ms;
+constexpr Duration kLongestDeferral = 5s;
 constexpr Duration kMemberRemembered = 1h;  // without an inventory, a member that is absent for longer is dropped
 
 const wire::JsonValue::List& entries(const wire::JsonValue& list) {
@@ -119,7 +120,8 @@ void HealthMonitor::add_pooler_conditions(wire::Sight& status, const model::Clus
 }
 
 Task<wire::Sight> HealthMonitor::poll() {
-  while (node_.late() > kLoopBehind) co_await loop_.sleep_for(kLoopBehind);
+  const BootTime latest_start = loop_.after(kLongestDeferral);
+  while (node_.late() > kLoopBehind && loop_.now() < latest_start) co_await loop_.sleep_for(kLoopBehind);
   if (loop_.now() > round_at_ + kHealthRoundWhileWatched) wake_.notify();
   const std::vector<wire::AskedMember> expected = expected_members();
   std::vector<wire::MemberAnswers> answers(expected.size());

@@ -1,7 +1,7 @@
 // The cluster's status and conditions as this member observes them, for the web page, the metric pgdba_condition and
 // the checks before an action. They are judged by the same functions as in `pgdba status`.
 //
-// Invariant: no decision depends on it, and it polls only while the event loop is not behind.
+// Invariant: no decision depends on it, and a poll is deferred while the event loop is behind.
 #pragma once
 
 #include <map>

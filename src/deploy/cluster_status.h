@@ -21,6 +21,7 @@ struct EtcdSight {
   bool leader = false;
   std::string state;  // running, stopped, killed, frozen, down
   std::optional<int64_t> restarts;
+  bool responds = false;
 };
 
 // Supplements Sight for managed clusters, from the process table or from Docker.

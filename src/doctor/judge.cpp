@@ -56,12 +56,9 @@ struct Found {
   bool warning = false;
 };
 
-bool told_twice(const Found& warning, const std::vector<Found>& all) {
-  return warning.warning && std::ranges::any_of(all, [&](const Found& other) {
-           return !other.warning && !other.subject.empty() &&
-                  (other.finding.member.empty() || other.finding.member == warning.finding.member) &&
-                  warning.subject == other.subject;
-         });
+bool repeats(const Found& warning, const Found& other) {
+  return warning.warning && !other.warning && !other.subject.empty() && warning.subject == other.subject &&
+         (other.finding.member.empty() || other.finding.member == warning.finding.member);
 }
 
 }  // namespace
@@ -106,7 +103,11 @@ std::vector<Finding> judge(const Facts& facts) {
   }
   std::vector<Finding> out;
   for (const Found& found : all) {
-    if (!told_twice(found, all) && std::ranges::find(out, found.finding) == out.end()) out.push_back(found.finding);
+    if (std::ranges::any_of(all, [&](const Found& other) { return repeats(found, other); })) continue;
+    Finding finding = found.finding;
+    const auto warning = std::ranges::find_if(all, [&](const Found& other) { return repeats(other, found); });
+    if (warning != all.end()) finding.code = warning->finding.code;
+    if (std::ranges::find(out, finding) == out.end()) out.push_back(std::move(finding));
   }
   std::ranges::stable_sort(out, {}, &Finding::urgency);
   return out;

@@ -141,7 +141,9 @@ void complete_conditions(Sight& status, const Facts& facts, WallTime now) {
   const model::Conditions found = conditions_from(facts);
   if (model::has(found, "disk_almost_full"))
     std::erase_if(status.conditions, [](const model::Condition& reported) { return reported.is("disk_full"); });
-  status.conditions.append_range(found);
+  for (const model::Condition& condition : found) {
+    if (!std::ranges::contains(status.conditions, condition)) status.conditions.push_back(condition);
+  }
   wire::conclude_conditions(status, now);
 }
 

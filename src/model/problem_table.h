@@ -13,7 +13,7 @@ enum class Severity {
   note,      // only in JSON, the metric and `pgdba doctor`
   warning,   // shown, but the cluster is healthy
   problem,   // the cluster is degraded
-  critical,  // the cluster does not accept writes, or lacks some
+  critical,  // the cluster does not accept writes, or can lose some
   refusal,   // an action was not started
 };
 
@@ -40,7 +40,7 @@ inline constexpr auto kConditionTypes = [] {
     {"standby_leader_down", critical, "the standby leader {member} does not accept clients{details}"},
     {"standby_leader_no_wal", problem, "the standby leader {member} receives no WAL from the remote primary"},
     {"primary_without_lock", problem, "{member} runs as primary without the leader lock"},
-    {"multiple_primaries", problem, "more than one member reports being primary: {members}"},
+    {"multiple_primaries", critical, "more than one member reports being primary: {members}"},
     {"member_down", problem, "{member} is {state}{details}"},
     {"not_streaming", problem, "{member} is running but not streaming"},
     {"wrong_timeline", problem, "{member} is on timeline {timeline}, the leader on {leader_timeline}"},
@@ -156,6 +156,7 @@ inline constexpr auto kConditionTypes = [] {
     {"writes_may_wait", warning, "{member} is {state}: writes may have to wait while another member restarts"},
     {"discards_writes", warning, "{member} runs as a primary without the leader lock: its writes will be lost"},
     {"stops_writes", warning, "{member} runs as a primary without the leader lock: it will not accept writes after the restart, and may lose some if another member becomes the leader"},
+    {"restart_may_change_leader", warning, "{member} is stopped, so its restart can change the leader despite the pause"},
     {"resume_stops_standby_leader", warning, "the standby leader {member} was promoted; resuming stops it, and can discard its writes"},
     {"resume_stops_primary", warning, "running as a primary without the leader lock: {members}; resuming stops such a server, and can discard its writes"},
     {"resume_without_leader", warning, "there is no leader; if the last primary still runs without its agent, start that agent"},

@@ -28,6 +28,7 @@ std::string objection(const Sight& status, const MemberSight& candidate) {
   if (!candidate.status) return fmt::format("{} is {}", candidate.name, candidate.state);
   if (candidate.status->tags.nofailover) return fmt::format("{} has the tag nofailover", candidate.name);
   if (!candidate.status->tags.may_lead()) return fmt::format("{} has a failover_priority below 1", candidate.name);
+  if (candidate.status->primary) return fmt::format("{} runs as a primary without the leader lock", candidate.name);
   if (!candidate.status->replica) return fmt::format("PostgreSQL on {} is {}", candidate.name, candidate.state);
   // Who streams comes to the leader's timeline, and gets the rest when writes stop; the leader judges whether it would
   // in time.
@@ -125,10 +126,23 @@ Refusal refuse_restart(const Sight& status, const Action& action) {
   return std::nullopt;
 }
 
+// Only the restart of a replica needs no write to etcd. Any other request would fail, or run when etcd has recovered.
+Refusal refuse_without_etcd(const Sight& status, const Action& action) {
+  const bool includes_leader = status.leader && std::ranges::contains(action.members, *status.leader);
+  if (action.kind == Action::Kind::restart && !includes_leader) return std::nullopt;
+  for (Condition cause : status.conditions) {
+    if (!cause.is("etcd_full") && (!cause.is("etcd_no_quorum") || action.kind == Action::Kind::restart)) continue;
+    cause.severity = model::Severity::refusal;
+    return cause;
+  }
+  return std::nullopt;
+}
+
 Refusal refuse(const Sight& status, const Action& action) {
   for (const std::string& name : action.members) {
     if (status.find(name) == nullptr) return condition("unknown_member", name);
   }
+  if (Refusal refusal = refuse_without_etcd(status, action)) return refusal;
   switch (action.kind) {
     case Action::Kind::switchover:
     case Action::Kind::failover: return refuse_leader_change(status, action);
@@ -166,9 +180,12 @@ void warn_of_leader_change(const Sight& status, const Action& action, model::Con
   }
 }
 
-// With one replica down already, the restart of another one can leave the leader without any.
-void warn_of_missing_replicas(const Sight& status, const Action& action, model::Conditions& out) {
+void warn_of_restart(const Sight& status, const Action& action, model::Conditions& out) {
   if (status.standby_cluster()) return;
+  if (const MemberSight* leader = status.leader_sight();
+      leader != nullptr && leader->stays_stopped_in_pause() && std::ranges::contains(action.members, leader->name))
+    out.push_back(condition("restart_may_change_leader", leader->name));
+  // With one replica down already, the restart of another one can leave the leader without any.
   for (const MemberSight& member : status.members) {
     if (member.name == status.leader || is_in_service(status, member.name)) continue;
     if (action.members == std::vector{member.name} || (!status.leader && is_unlocked_primary(status, member))) continue;
@@ -219,7 +236,7 @@ ActionVerdict check_action(const Sight& status, const Action& action) {
   switch (action.kind) {
     case Action::Kind::switchover:
     case Action::Kind::failover: warn_of_leader_change(status, action, out.warnings); break;
-    case Action::Kind::restart: warn_of_missing_replicas(status, action, out.warnings); [[fallthrough]];
+    case Action::Kind::restart: warn_of_restart(status, action, out.warnings); [[fallthrough]];
     case Action::Kind::reinitialize: warn_of_unlocked_primaries(status, action, out.warnings); break;
     case Action::Kind::resume: warn_of_resuming(status, out.warnings); break;
     case Action::Kind::pause: break;

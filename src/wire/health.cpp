@@ -129,6 +129,12 @@ void add_reported_conditions(Sight& status) {
   }
 }
 
+// With an outdated report, only a response from every member shows that there is no leader beyond a partition.
+bool leader_is_unknown(const Sight& status) {
+  const auto unlocked = [](const MemberSight& member) { return member.status && member.status->cluster_unlocked; };
+  return status.outdated && !status.leader_answers && !std::ranges::all_of(status.members, unlocked);
+}
+
 // A lock that has just expired does not count, because etcd reported that expiry.
 bool no_member_reaches_etcd(const Sight& status, WallTime now) {
   return status.answers > 0 && std::ranges::all_of(status.members, [&](const MemberSight& member) {
@@ -148,7 +154,7 @@ std::string_view to_string(Health health) {
 
 Health judge_health(const Sight& status) {
   if (status.stopped) return Health::critical;
-  if (status.answers == 0 || (status.outdated && !status.leader_answers)) return Health::unknown;
+  if (status.answers == 0 || leader_is_unknown(status)) return Health::unknown;
   // The advice of a member that keeps writes can have been withdrawn.
   if (std::ranges::contains(status.conditions, model::Severity::critical, &Condition::severity) ||
       std::ranges::any_of(status.members, &MemberSight::keeps_writes))
@@ -201,10 +207,10 @@ void conclude_conditions(Sight& status, WallTime now) {
   if (!model::has(status.conditions, "etcd_no_quorum") && (status.outdated || no_member_reaches_etcd(status, now)))
     status.conditions.push_back(condition("etcd_no_quorum", ", or the responding members cannot reach it"));
   const bool unsafe = etcd_prevents_recovery(status);
+  const bool unknown = leader_is_unknown(status);
   std::erase_if(status.conditions, [&](const Condition& each) {
-    // Beyond a partition, there can be a leader.
     return (unsafe && each.is_any_of({"no_election", "writes_kept", "etcd_restored"})) ||
-           (status.outdated && each.is("no_leader"));
+           (unknown && each.is("no_leader"));
   });
 }
 

@@ -16,7 +16,7 @@ enum class Health {
   healthy,
   paused,    // and otherwise healthy
   degraded,  // it accepts writes, but has a problem
-  critical,  // it does not accept writes, or lacks some
+  critical,  // it does not accept writes, or can lose some
   unknown,   // the observer has too little information
 };
 std::string_view to_string(Health health);

@@ -61,6 +61,8 @@ void fill_from_itself(MemberSight& member, const NodeStatus& status) {
     member.role = "leader";
   if (status.sync_role == SyncRole::quorum_standby) member.role = "quorum_standby";
   if (status.sync_role == SyncRole::sync_standby) member.role = "sync_standby";
+  // In a pause, etcd keeps the former role of a member that was promoted by hand.
+  if (status.pause && runs_as_primary(status) && member.role != "leader") member.role = "primary";
 }
 
 void judge_lag(MemberSight& member, const MemberSight* leader, WallTime now) {

@@ -84,8 +84,10 @@ FullSight LocalDeployment::query_members(Rest& rest, Duration timeout, std::opti
 void LocalDeployment::add_service_problems(FullSight& full) {
   const MachineSight& machine = *full.machine;
   std::vector<wire::EtcdMemberState> etcd;
-  for (const EtcdSight& member : machine.etcd)
-    etcd.push_back({member.name, member.healthy ? "" : member.state == "running" ? "without a leader" : member.state});
+  for (const EtcdSight& member : machine.etcd) {
+    const char* fault = member.responds ? "without a leader" : "not responding";
+    etcd.push_back({member.name, member.healthy ? "" : member.state == "running" ? fault : member.state});
+  }
   full.sight.conditions.append_range(wire::etcd_conditions(etcd));
   if (const auto& pooler = machine.pooler; pooler && !pooler->running())
     full.sight.conditions.push_back(model::condition("pooler_down", "", pooler->state, "").about(pooler->name));

@@ -76,12 +76,13 @@ model::Conditions look_at_etcd(Rest& rest, MachineSight& machine, Duration timeo
     asked.push_back(&member);
   }
   if (calls.empty()) return {};
-  const auto answers = rest.calls(calls, timeout);
+  const auto answers = rest.calls(calls, std::max<Duration>(timeout, client::kSlowMemberTimeout));
   std::vector<dcs::MemberReport> reports;
   for (size_t i = 0; i < asked.size(); ++i) {
     const auto& answer = answers[i];
     const auto status =
         answer && answer->status == 200 ? wire::etcd::parse_status(answer->body) : fail(Errc::unavailable, "");
+    asked[i]->responds = status.has_value();
     asked[i]->healthy = status && status->leader != 0;
     asked[i]->leader = status && status->leader != 0 && status->leader == status->header.member_id;
     if (!status) continue;

@@ -51,8 +51,8 @@ class CollationScan {
 
   // The list of databases is replicated, so that of the first member serves for all.
   void run(std::vector<deploy::ConnectionInfo> members) {
-    const BootTime deadline = loop_.after(timeout_);
     const net::Rows databases = query({members.front()}, kDatabaseList).front();
+    const BootTime deadline = loop_.after(timeout_ + 1s * static_cast<int>(std::min<size_t>(databases.size(), 60)));
     if (pg_has(databases.integer(0, "major").value_or(0), PgFeature::database_collation_version))
       collect(members, kDefaultCollations);
     for (size_t i = 0; i < databases.size(); ++i) {

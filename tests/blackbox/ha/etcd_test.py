@@ -72,12 +72,14 @@ def test_a_full_etcd_stops_nobody(cluster):
             remote = ("status", "--check", "--patroni-url", f"http://127.0.0.1:{leader.rest_port}")
             wait_until("--check fails on the agents' reports alone", 90, lambda: "etcd is full" in cluster.run(*remote, code=1).out, every=1)
             wait_until("the metric has it", 60, lambda: metric_codes(f"http://127.0.0.1:{leader.rest_port}") == {"etcd_full"})
-            assert "can still take effect" in cluster.run("cluster", "switchover", "--yes", code=1).err
+            for action in ["switchover"], ["pause"], ["restart", leader.name]:  # the restart used to run when etcd had space again
+                assert cluster.run("cluster", *action, "--yes", "-o", "json", code=3).json()["code"] == "etcd_full"
         assert started(leader) == since
         journal.verify().check(at_least=20)
     finally:
         cluster.etcdctl("alarm", "disarm")
     cluster.wait_healthy()
+    wait_until("the agents have noticed", 60, lambda: cluster.run(*remote, code=None).code == 0)
 
 
 def test_doctor_does_not_advise_recovery_while_etcd_is_full(make_cluster):

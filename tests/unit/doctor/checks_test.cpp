@@ -483,7 +483,7 @@ TEST(Status, ShowsTheFindingsThatItDoesNotContainAlready) {
   facts[kFarDisks] = {fact_of({{"place", "data"}, {"free", "0"}, {"total", "50000000000"}})};
   std::vector<std::string> codes;
   for (const model::Condition& found : conditions_from(facts)) codes.push_back(found.code);
-  EXPECT_EQ(codes, (std::vector<std::string>{"no_sync_standby_listed", "disk_low", "disk_almost_full",
+  EXPECT_EQ(codes, (std::vector<std::string>{"no_sync_standby_listed", "paused", "disk_low", "disk_almost_full",
                                              "first_backup_missing"}));
 }
 

@@ -124,6 +124,35 @@ TEST_F(ClusterHealth, a_pause_without_a_primary_refuses_a_failover_unless_patron
   EXPECT_EQ(codes_of(check_action(status(), failover).refusals), Codes{});
 }
 
+TEST_F(ClusterHealth, a_full_etcd_refuses_all_but_the_restart_of_a_replica) {
+  report_from("a", {condition("etcd_full", "run x")});
+  EXPECT_EQ(codes_of(check_action(status(), {Action::Kind::restart, {"a"}}).refusals), Codes{"etcd_full"});
+  EXPECT_EQ(codes_of(check_action(status(), {Action::Kind::pause}).refusals), Codes{"etcd_full"});
+  EXPECT_EQ(codes_of(check_action(status(), {Action::Kind::restart, {"b"}}).refusals), Codes{});
+}
+
+TEST_F(ClusterHealth, an_observer_without_etcd_reports_no_leader_only_if_every_member_says_so) {
+  nodes["a"] = nodes["b"];
+  nodes["a"].name = "a";
+  for (auto& [name, node] : nodes) node.cluster_unlocked = true;
+  Sight seen = status();
+  seen.outdated = true;
+  conclude_conditions(seen, WallTime{});
+  EXPECT_EQ(judge_health(seen), Health::critical);
+  seen.members.front().status.reset();
+  conclude_conditions(seen, WallTime{});
+  EXPECT_EQ(judge_health(seen), Health::unknown);
+  EXPECT_EQ(codes_of(seen.conditions), Codes{"etcd_no_quorum"});
+}
+
+TEST_F(ClusterHealth, a_second_primary_is_critical_and_no_longer_a_standby) {
+  nodes["b"] = nodes["a"];
+  nodes["b"].name = "b";
+  nodes["b"].pause = true;
+  EXPECT_EQ(judge_health(status()), Health::critical);
+  EXPECT_EQ(status().members[1].role, "primary");
+}
+
 TEST_F(ClusterHealth, a_switchover_warns_of_what_it_loses) {
   report_from("b", {condition("slot_not_copied", "feed")});
   Action switchover{Action::Kind::switchover, {"b"}};

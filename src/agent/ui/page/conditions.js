@@ -121,6 +121,7 @@ const chinese = {
   stops_writes: '{member} 未持有主库锁，却以主库身份运行：重启后它不再接受写入；若其他成员成为主库，它的部分写入可能丢失',
   resume_stops_standby_leader: '备用集群主库 {member} 已被提升；恢复自动管理会停止它，并可能丢弃它的写入',
   resume_stops_primary: '以下成员未持有主库锁，却以主库身份运行：{members}；恢复自动管理会停止这些服务器，并可能丢弃它们的写入',
+  restart_may_change_leader: '{member} 已停止，即使集群已暂停，重启它也可能更换主库',
   resume_without_leader: '没有主库；若上一个主库仍在运行而它的代理没有运行，请启动该代理',
   switchover_in_progress: '已有切换正在进行：{reason}',
   open_transactions: '有未结束的事务：{reason}',
