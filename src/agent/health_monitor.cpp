@@ -107,7 +107,8 @@ void HealthMonitor::add_etcd_conditions(wire::Sight& status) const {
 
 // As in `pgdba status` on a server, only the local pooler degrades the cluster.
 void HealthMonitor::add_pooler_conditions(wire::Sight& status, const model::ClusterView& cluster) const {
-  if (status.outdated || cluster.poolers.size() >= inventory_.poolers) return;
+  const bool can_register = !status.outdated && !model::has(status.conditions, "etcd_full");
+  if (!can_register || cluster.poolers.size() >= inventory_.poolers) return;
   boost::system::error_code unknown;
   const std::string host = boost::asio::ip::host_name(unknown);
   const auto is_local = [&](const auto& pooler) { return pooler.first.substr(0, pooler.first.rfind('-')) == host; };

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.conditions import metric_codes
+from harness.conditions import await_agreement, problem_codes
 from harness.journal import Journal
 from harness.processes import paused
 from harness.waiting import wait_until
@@ -71,7 +71,7 @@ def test_a_full_etcd_stops_nobody(cluster):
             assert told and "failover is not possible" in told[0] and "etcdctl alarm disarm" in told[0]
             remote = ("status", "--check", "--patroni-url", f"http://127.0.0.1:{leader.rest_port}")
             wait_until("--check fails on the agents' reports alone", 90, lambda: "etcd is full" in cluster.run(*remote, code=1).out, every=1)
-            wait_until("the metric has it", 60, lambda: metric_codes(f"http://127.0.0.1:{leader.rest_port}") == {"etcd_full"})
+            assert problem_codes(await_agreement(f"http://127.0.0.1:{leader.rest_port}", cluster.status, 20)) == {"etcd_full"}
             for action in ["switchover"], ["pause"], ["restart", leader.name]:  # the restart used to run when etcd had space again
                 assert cluster.run("cluster", *action, "--yes", "-o", "json", code=3).json()["code"] == "etcd_full"
         assert started(leader) == since
