@@ -386,17 +386,20 @@ struct LeaderWatch::Impl {
 
   Task<void> register_and_drain() {
     BootTime renewed{};
+    Duration granted_ttl{};
     // The cluster's ttl is the lease's: an agent waits for a pooler that was killed no longer than for another member.
     while (!last.known) co_await loop.sleep_for(20ms);
     for (;;) {
       const Duration lease_ttl = std::max<Duration>(ttl(), 2s);
-      if (!registered) {
+      // The ttl is not known until a new cluster has its configuration.
+      if (!registered || (granted_ttl != lease_ttl && drain_revision() == 0)) {
         const auto granted = co_await source->begin_registration(lease_ttl);
         if (!granted) {
           co_await loop.sleep_for(500ms);
           continue;
         }
         registered = true;
+        granted_ttl = lease_ttl;
         record_mod = 0;
         renewed = loop.now();
         record.state = model::PoolerRecord::State::holding;  // so that the first one is written

@@ -112,3 +112,13 @@ def test_idle_time_is_not_lag(cluster):
         assert wait_until("a lag", 30, lag) <= time.monotonic() - began + 1
     finally:
         replica.sql("select pg_wal_replay_resume()")
+
+
+def test_the_registration_of_a_pooler_expires_after_the_clusters_ttl(cluster):
+    """The first pooler of a cluster kept a lease of 30 s, so the page noticed its loss that late."""
+    ttl = json.loads(cluster.primary().rest("/config")[1])["ttl"]
+
+    def granted():
+        [key] = json.loads(cluster.etcdctl("get", "--prefix", f"/service/{cluster.name}/pgdba/pooler/", "--write-out=json"))["kvs"]
+        return json.loads(cluster.etcdctl("lease", "timetolive", f"{key['lease']:x}", "--write-out=json"))["granted-ttl"]
+    wait_until("the pooler's lease has the ttl", 15, lambda: granted() == ttl)
