@@ -80,14 +80,14 @@ Result<Repository> Job::repository() {
   if (!member.plan) return fail(Errc::denied, "backups are not configured for this cluster");
   auto keys = find_keys(*this, member.plan->keys);
   if (!keys) return std::unexpected(keys.error());
-  const Repository out{*member.plan, std::move(*keys), work()};
+  Repository out{*member.plan, std::move(*keys), work()};
   return keep_repository(out).transform([&] { return out; });
 }
 
 Result<Repository> Job::repository(const jobs::NamedRepository& named) {
   if (auto usable = check_pgbackrest_version(ask_pgbackrest_version(runner), named.plan); !usable)
     return std::unexpected(usable.error());
-  const Repository out{named.plan, named.keys, scratch.path};
+  Repository out{named.plan, named.keys, scratch.path};
   return write_settings(out).transform([&] { return out; });
 }
 
