@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "doctor/status_facts.h"
-#include "os/files.h"
+#include "os/durable.h"
 #include "wire/health.h"
 #include "wire/json_value.h"
 #include "wire/own_metrics.h"
