@@ -147,7 +147,8 @@ void Session::first_packet() {
                                       std::pair("in_hot_standby", pg_.phase() == Phase::primary ? "off" : "on")}) {
       wire::append_parameter_status(out_, name, value);
     }
-    wire::append_backend_key_data(out_, {static_cast<uint32_t>(world_.next_pid()), "key!"});
+    pid_ = static_cast<uint32_t>(world_.next_pid());
+    wire::append_backend_key_data(out_, {pid_, "key!"});
     stage_ = Stage::ready;
     began_on_standby_ = pg_.phase() != Phase::primary;
     return ready();
@@ -242,20 +243,24 @@ void Session::say_what_it_is() {
   ready();
 }
 
+void Session::answer_after(Duration pause, void (Session::*answer)()) {
+  stage_ = Stage::busy;
+  world_.events.after(pause, [self = shared_from_this(), answer] {
+    self->pg_.server.run(self->life_, [self, answer] {
+      if (self->over_) return;
+      self->stage_ = Stage::ready;
+      (self.get()->*answer)();
+      self->work();
+    });
+  });
+}
+
 // A simple query: statements one after the other, up to the first error.
 void Session::query(const std::string& sql) {
   if (sql == pool::verify_sql()) return say_what_it_is();
-  if (sql.starts_with(pool::verify_sql()) && sql.ends_with(pool::kAfterAPause)) {
-    stage_ = Stage::busy;
-    return world_.events.after(3ms, [self = shared_from_this()] {
-      self->pg_.server.run(self->life_, [self] {
-        if (self->over_) return;
-        self->stage_ = Stage::ready;
-        self->say_what_it_is();
-        self->work();
-      });
-    });
-  }
+  if (sql.starts_with(pool::verify_sql()) && sql.ends_with(pool::kAfterAPause)) return answer_after(3ms, &Session::say_what_it_is);
+  if (sql == kReadChanges) return read_changes();
+  if (sql.contains("pg_stat_get_wal_senders")) return answer_after(10ms, &Session::sample_standbys);
   if (sql.empty()) {
     wire::append_empty_query_response(out_);
     return ready();
@@ -372,6 +377,14 @@ void Sessions::end(SessionEnd how) {
   const std::vector<std::shared_ptr<Session>> all = sessions_;
   for (const auto& session : all) session->end(how);
   std::erase_if(sessions_, [](const auto& session) { return session->over(); });
+}
+
+std::vector<uint32_t> Sessions::pids() const {
+  std::vector<uint32_t> pids;
+  for (const auto& session : sessions_) {
+    if (!session->over()) pids.push_back(session->pid());
+  }
+  return pids;
 }
 
 void Sessions::promoted() {

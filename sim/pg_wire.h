@@ -40,6 +40,7 @@ class Session : public std::enable_shared_from_this<Session> {
   // in_hot_standby has changed.
   void promoted();
   [[nodiscard]] bool over() const { return over_; }
+  [[nodiscard]] uint32_t pid() const { return pid_; }
 
  private:
   enum class Stage { startup, ready, busy };
@@ -54,6 +55,7 @@ class Session : public std::enable_shared_from_this<Session> {
   bool close(std::string_view body);
   void refuse(std::string_view sqlstate, std::string_view text);  // and whatever follows, up to the next Sync
   void say_what_it_is();
+  void answer_after(Duration pause, void (Session::*answer)());
   void query(const std::string& sql);
   // What one statement does; false: an error was sent.
   bool execute(const std::string& sql, std::string_view parameter, bool describe);
@@ -73,12 +75,16 @@ class Session : public std::enable_shared_from_this<Session> {
   bool transaction_status(std::string_view id);
   std::optional<bool> transaction_statement(std::string_view sql, bool simple);  // as execute(); nothing: it is another statement
   bool fails_at(Boundary boundary);
+  // logical_consumer.cpp
+  void read_changes();
+  void sample_standbys();
 
   World& world_;
   int member_;
   Postgres& pg_;
   std::shared_ptr<Stream> stream_;
   uint64_t life_;
+  uint32_t pid_ = 0;
   Stage stage_ = Stage::startup;
   bool over_ = false;
   bool orphan_ = false;
@@ -103,6 +109,7 @@ class Sessions {
   bool accept(std::shared_ptr<Stream> stream);
   void end(SessionEnd how);
   void promoted();
+  [[nodiscard]] std::vector<uint32_t> pids() const;
 
  private:
   World& world_;

@@ -288,7 +288,7 @@ static void focus_on_recovery(Plan& plan, Random& random) {
 }
 
 bool is_general_focus(std::string_view focus) {
-  return std::set{kCascadeFocus, kFailsafeFocus, kPairFocus, kPatroniFocus, kPoolFocus, kRecoveryFocus, kStandbyFocus}.contains(focus);
+  return std::set{kCascadeFocus, kFailsafeFocus, kLogicalFocus, kPairFocus, kPatroniFocus, kPoolFocus, kRecoveryFocus, kStandbyFocus}.contains(focus);
 }
 
 Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
@@ -298,6 +298,11 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
     draw_cascades(ordinary);
     ordinary.focus.clear();
     return ordinary;
+  }
+  if (focus == kLogicalFocus) {
+    Plan pooled = draw_plan(seed, std::string(kPoolFocus), poolers);
+    pooled.logical_consumer = true;
+    return pooled;
   }
   if (focus == kStandbyFocus) {
     Plan ordinary = draw_plan(seed, "", poolers);

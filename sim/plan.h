@@ -130,6 +130,7 @@ struct Traffic {
   int poolers = 0;
   int pooled_writers = 0;
   int pooled_readers = 0;
+  bool logical_consumer = false;
   int pool_size = 2;
   size_t pool_statements = 200;
   bool pool_checks = false;   // check query and lifetime often
@@ -169,6 +170,8 @@ struct Plan : Weather, Traffic {
 inline constexpr std::string_view kStandbyFocus = "standby";
 // The focus of the pooler's own rules (pool/connection/rules.h).
 inline constexpr std::string_view kPoolFocus = "pool";
+// The same, with a logical consumer.
+inline constexpr std::string_view kLogicalFocus = "logical";
 // Poolers with transaction recovery.
 inline constexpr std::string_view kRecoveryFocus = "recovery";
 

@@ -13,6 +13,7 @@
 #include <string_view>
 #include <vector>
 
+#include "logical_consumer.h"
 #include "message_faults.h"
 #include "pooler_host.h"
 #include "stream.h"
@@ -142,6 +143,7 @@ class Pooled {
   World& world_;
   std::vector<std::unique_ptr<SimPooler>> poolers_;
   std::vector<std::unique_ptr<PooledClient>> clients_;
+  LogicalConsumer consumer_{world_};
   std::map<std::string, Known> tags_;
   std::vector<std::string> failed_writes_;  // denied tags that have a commit record somewhere
   std::map<std::string, std::string> values_;

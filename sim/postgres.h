@@ -152,6 +152,7 @@ class Postgres {
   [[nodiscard]] bool answers() const;
   [[nodiscard]] const model::PgConfig& loaded() const { return loaded_; }
   [[nodiscard]] bool takes_clients() const { return postmaster_ && answers() && !loaded_.gate_closed && !dir.no_users; }
+  [[nodiscard]] const std::vector<std::shared_ptr<Connection>>& senders() const { return senders_; }
   [[nodiscard]] bool streams_from(int member) const;
   [[nodiscard]] Lsn end() const;
   [[nodiscard]] uint32_t timeline() const;

@@ -167,7 +167,7 @@ RemainingServers Admin::remaining(std::string_view database) const {
   RemainingServers left;
   for (const auto& pool : use<Registry>().pools()) {
     if (!concerns(*pool, database)) continue;
-    left.servers += pool->servers + pool->orphans;
+    left.servers += pool->servers + pool->orphans + pool->observers;
     for (const ServerList* list : {&pool->idle, &pool->assigned, &pool->busy}) {
       for (const Server& server : *list) left.marked += server.close_when_free ? 1 : 0;
     }
@@ -204,7 +204,7 @@ void Admin::close_all_clients(const CloseReason& reason) {
 }
 
 bool Admin::drop_pool(Pool& pool) {
-  if (pool.clients != 0 || pool.servers != 0 || pool.orphans != 0 || pool.asked || pool.paused || !pool.waiting.empty() || !pool.logins.empty()) return false;
+  if (pool.clients != 0 || pool.servers != 0 || pool.orphans != 0 || pool.observers != 0 || pool.asked || pool.paused || !pool.waiting.empty() || !pool.logins.empty()) return false;
   publish(pool);
   if (pool.share != nullptr) ledger_.drop_share(pool);
   use<Registry>().remove(pool);

@@ -80,6 +80,9 @@ void Closer::close_client(Client& client, CloseReason reason) {
 
 void Closer::close_server(Server& server, std::string_view why) {
   if (server.orphan) return use<Orphans>().close(server, why);
+  server.standby_watch.unlink();
+  if (server.observer && server.observer->ready) return use<StandbyWatch>().close(server, why);
+  if (server.observer) use<StandbyWatch>().login_failed(server, why);
   Pool& pool = *server.pool;
   if (!server.arrival.failed_as_before) {
     use<ConnectFailures>().flush_log(server);

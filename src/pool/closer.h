@@ -16,11 +16,12 @@
 #include "pool/servers/replica_reads.h"
 #include "pool/servers/server_picker.h"
 #include "pool/servers/server_verifier.h"
+#include "pool/servers/standby_watch.h"
 
 namespace pgdba::pool {
 
 class Closer : Component<Assignment, BackendSignals, CancelRequests, ConnectFailures, Connector, Orphans,
-                         RecoveryDriver, Registry, ReplicaReads, ServerPicker, ServerVerifier> {
+                         RecoveryDriver, Registry, ReplicaReads, ServerPicker, ServerVerifier, StandbyWatch> {
  public:
   using Component::Component;
   void client_gone(Client& client);

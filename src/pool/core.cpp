@@ -25,9 +25,9 @@ struct ComponentSet : Holder<All>... {
 
 struct Components
     : ComponentSet<Registry, Admission, LoginChecks, ClientAuthenticator, ServerPicker, ReplicaReads, ConnectionSlots, WorkerSharing, Connector, Preconnector,
-                   CommitConfirmer, Assignment, ServerKind, UnixSocketSwitch, ConnectFailures, ServerVerifier, ServerAuthenticator, RecoveryDriver, Orphans,
+                   CommitConfirmer, StandbyWatch, Assignment, ServerKind, UnixSocketSwitch, ConnectFailures, ServerVerifier, ServerAuthenticator, RecoveryDriver, Orphans,
                    Routing, PrimaryRefusal, CancelRequests, BackendSignals, SessionReports, InternalQueries, HiddenQueries, ResponseRelay, CanceledCommits,
-                   RequestRelay, Dispatcher, Closer, Admin, Maintenance> {
+                   ChangeGate, RequestRelay, Dispatcher, Closer, Admin, Maintenance> {
   using ComponentSet::ComponentSet;
 };
 
@@ -83,6 +83,8 @@ void Core::tidy() {
   progress<CommitConfirmer>();
   progress<Admin>();
   progress<RecoveryDriver>();
+  progress<ChangeGate>();
+  progress<StandbyWatch>();
   if (components_->get<Registry>().has_dead()) components_->get<Registry>().free_dead();
 }
 

@@ -24,6 +24,8 @@ constexpr auto kPoolerStatements = std::to_array<std::string_view>({
     // Replica reads.
     R"(SELECT CASE WHEN NOT pg_catalog\.pg_is_in_recovery\(\) THEN )",
     R"(SELECT pg_catalog\.pg_wal_lsn_diff\(pg_catalog\.pg_last_wal_replay_lsn\(\),#\))",
+    // Logical consumers.
+    R"(SELECT a\.pid,a\.application_name,CASE WHEN w\.pid IS NULL )",
     // Transaction recovery.
     R"(SELECT #,pg_catalog\.pg_current_xact_id(_if_assigned)?\(\)$)",
     R"(SELECT pg_catalog\.(pg_xact_status\(#\)|lo_unlink\(pg_catalog\.lo_create\(#\)\))$)",

@@ -36,7 +36,9 @@ struct Survey {
   Behavior unnamed;  // of kUnnamedCalls
   bool immutable_reads_session = true;
 
-  [[nodiscard]] bool needs_texts() const { return unnamed.may_leave_state() || unnamed.may_change_parsing(); }
+  [[nodiscard]] bool needs_texts() const {
+    return unnamed.may_leave_state() || unnamed.may_change_parsing() || unnamed.reads_changes;
+  }
 };
 
 // The transactions with DDL that have passed through any worker, and those of them with Ddl::code.

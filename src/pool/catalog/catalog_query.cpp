@@ -155,12 +155,14 @@ UNION ALL SELECT DISTINCT ' external'::name,false,'c','v'||COALESCE((SELECT extn
 // Rows as above. SQL text does not show the call of a function on which one of these catalogs depends: pg_rewrite,
 // pg_policy, pg_trigger, pg_attrdef, pg_constraint, pg_class, pg_type, pg_operator, pg_cast, pg_amproc and
 // pg_event_trigger. Nor does it show one that has a built-in name, or that can be written as a column of a row.
-// PostgreSQL records no dependency on a built-in function.
+// PostgreSQL records no dependency on a built-in function. Functions that decode logical changes are included, because
+// their callers must be known before any result is relayed.
 constexpr std::string_view kSurvey = R"sql(
 SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),false,'p',encode(convert_to(proname,'SQL_ASCII'),'hex')FROM(
  SELECT ' unnamed' n,proname FROM pg_proc p WHERE oid>=16384 AND(oid IN(SELECT refobjid FROM pg_depend WHERE refclassid=1255
   AND classid IN(2618,3256,2620,2604,2606,1259,1247,2617,2605,2603,3466))
   OR EXISTS(SELECT FROM pg_proc b WHERE b.proname=p.proname AND b.oid<16384)
+  OR prolang>13 AND strpos(lower(COALESCE({sql_body},prosrc)),'pg_logical_slot_')>0
   OR prolang>13 AND pronargs-pronargdefaults<=1 AND(SELECT typtype='c' FROM pg_type WHERE oid=proargtypes[0]))
  UNION SELECT ' unnamed',proname FROM pg_proc WHERE oid<16384 AND(provolatile='v' OR proname~'_to_xml')AND oid=ANY(ARRAY(
   SELECT DISTINCT m[1]::oid FROM {objects},regexp_matches(concat(a,b),':funcid ([0-9]+)','g')m WHERE a IS NOT NULL OR b IS NOT NULL))
@@ -219,6 +221,10 @@ void read_compiled(Definition& definition, Behavior& behavior, const std::string
   if (is_volatile && !is_harmless_extension(extension) && !is_local_extension(extension)) behavior.external = true;
 }
 
+const char* sql_body_of(const ServerTraits& server) {
+  return server.has_sql_function_bodies ? "pg_get_function_sqlbody(oid)" : "NULL";
+}
+
 std::string complete_query(const ServerTraits& server, std::string sql) {
   std::ranges::replace(sql, '\n', ' ');
   const std::string_view timeout = server.has_transaction_timeout ? "SET LOCAL transaction_timeout=0;" : "";
@@ -247,7 +253,8 @@ CatalogQuery CatalogQuery::for_survey(const ServerTraits& server) {
   CatalogQuery query;
   query.utf8_ = server.utf8;
   for (const std::string_view name : {kUnnamedCalls, kImmutableCalls}) query.definitions.try_emplace(std::string(name));
-  query.sql_ = complete_query(server, fmt::format(kSurvey, fmt::arg("objects", kObjects)));
+  query.sql_ = complete_query(
+      server, fmt::format(kSurvey, fmt::arg("objects", kObjects), fmt::arg("sql_body", sql_body_of(server))));
   return query;
 }
 
@@ -260,11 +267,10 @@ CatalogQuery CatalogQuery::for_definitions(const ServerTraits& server, const std
     query.definitions.try_emplace(names[i]);
     list += (list.empty() ? "" : ",") + string_literal(names[i]);
   }
-  const char* sql_body = server.has_sql_function_bodies ? "pg_get_function_sqlbody(oid)" : "NULL";
   const std::string_view external = query.definitions.contains(std::string(kExternalObjects)) ? kExternal : "";
   query.sql_ = complete_query(
       server, fmt::format(kDefinitions, fmt::arg("external", external), fmt::arg("objects", kObjects),
-                          fmt::arg("sql_body", sql_body), fmt::arg("names", "ARRAY[" + list + "]::name[]")));
+                          fmt::arg("sql_body", sql_body_of(server)), fmt::arg("names", "ARRAY[" + list + "]::name[]")));
   return query;
 }
 

@@ -114,6 +114,7 @@ class Backend : public Conn {
   bool hidden_rows = false;    // a statement of the pooler among `requests` returns rows
   bool own_unnamed = false;    // its unnamed statement is its client's
   bool copying = false;
+  bool reads_changes = false;    // the responses of its transaction may contain logical changes (change_gate.h)
   bool has_served = false;       // it has been released by a client
   bool hinders_queries = false;  // the pooler's queries have to override its settings
   bool close_when_free = false;

@@ -26,6 +26,7 @@ struct Rules {
   bool replicated_commit = true;  // a recovered commit is reported only after the synchronous standbys have it
   bool proven_read = true;        // a commit without an ID is resolved only if the catalogs show that nothing can have written
   bool identical_results = true;  // a replayed transaction continues only if its results are the same
+  bool replicated_changes = true;  // a logical consumer receives only changes that the synchronous standbys have
 };
 
 struct RuleName {

@@ -45,6 +45,7 @@ void read_replication(Client& client, const std::string& value) {
   };
   client.physical = is_one_of(yes);
   client.replication = client.physical || value == "database";
+  client.reads_changes = client.replication && !client.physical;
   if (!client.replication && !is_one_of(no))
     client.login->refused_parameter = "invalid value for parameter \"replication\": \"" + value + "\"";
 }

@@ -7,7 +7,9 @@
 #include "pool/pools/cancel_overlap.h"
 #include "pool/pools/login_query.h"
 #include "pool/pools/reservation.h"
+#include "pool/pools/withheld_changes.h"
 #include "pool/recovery/commit_guard.h"
+#include "pool/sql/change_functions.h"
 #include "wire/scram_client.h"
 
 namespace pgdba::pool {
@@ -75,6 +77,8 @@ struct Client : Frontend {
   bool counted = false;            // in the directory's numbers
   bool has_pin_slot = false;       // pins.h
   bool sets_temp_buffers = false;  // in its next message
+  bool passes_text = false;        // Conn::pass is the rest of a Query or Parse
+  ChangeFunctionScanner change_functions;
   Pool* pool = nullptr;
   Server* server = nullptr;
   const User* user = nullptr;  // of the login; its limits
@@ -142,6 +146,7 @@ struct Server : Backend {
   void detach() {
     if (client != nullptr) client->server = nullptr;
     frontend = client = nullptr;
+    if (reads_changes) [[unlikely]] end_reading_changes();
   }
   // To the front of that list, so that the server that was used last is used next.
   void move_to(ServerState next);
@@ -152,6 +157,10 @@ struct Server : Backend {
   void start_query(InternalQuery kind, std::string_view sql) {
     send_query(kind, sql);
     query_started();
+  }
+  void end_reading_changes() {
+    reads_changes = false;
+    standby_watch.unlink();
   }
   void retire(std::string_view why);  // closes it now, or when it is released
 
@@ -172,7 +181,7 @@ struct Server : Backend {
   bool outdated = false;          // a new session of its role would begin differently
   bool exports_snapshot = false;  // its transaction has called pg_export_snapshot()
   bool replication = false;       // for one client only, with which it ends
-  bool beyond_limits = false;     // opened for a confirmation (commit_confirmer.h); the ledger does not count it
+  bool beyond_limits = false;     // opened by CommitConfirmer or StandbyWatch; the ledger does not count it
   bool being_canceled = false;    // a cancel request for it is on its way: it is not reused
   bool cancel_again = false;      // another one came meanwhile
   CancelOverlap overlap;
@@ -182,6 +191,9 @@ struct Server : Backend {
   LoginStatement login_statement;
   std::unique_ptr<ServerLogin> login;
   std::unique_ptr<Orphan> orphan;
+  std::unique_ptr<WithheldChanges> changes;
+  std::unique_ptr<Observer> observer;
+  uint64_t received = 0;  // bytes
   std::unique_ptr<Slot> slot;  // null: no limit applies (connection_slots.h)
   Arrival arrival;
   RoleIdentity role;
@@ -190,6 +202,7 @@ struct Server : Backend {
   std::string member;      // of the cluster; empty where there is none
   Hook recall;             // in the list of Admin
   Hook confirmation_list;  // in a list of CommitConfirmer
+  Hook standby_watch;      // in a list of StandbyWatch
 };
 
 using ClientQueue = boost::intrusive::list<Client, boost::intrusive::constant_time_size<false>>;
@@ -263,6 +276,7 @@ struct Pool : PoolBase {
   int connecting = 0;            // of these, in `arriving`
   int clients = 0;
   int orphans = 0;
+  int observers = 0;  // standby_watch.h
   Welcome welcome;
   KnownDefaults defaults;
   ConfiguredDateStyle date_style;
@@ -302,6 +316,7 @@ inline void note_loss(Pool& pool) {
 }
 // A cancel request or a signal would hit one of the pooler's queries. The end of a reset is not reported separately.
 inline bool runs_hidden_query(const Server& server) { return server.hidden_queries > (server.session.reset.pending() ? 1 : 0); }
+inline bool is_beside(const Server& one, const Server& other) { return one.pool == other.pool && one.address == other.address; }
 // The ID that the console shows. As in PgBouncer, it has 31 bits.
 inline uint64_t shown_id(const Conn& conn) { return conn.id & 0x7fffffff; }
 

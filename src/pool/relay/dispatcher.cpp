@@ -101,8 +101,22 @@ void Dispatcher::drained(Conn& conn) {
   }
 }
 
+[[gnu::always_inline]] inline size_t Dispatcher::relay_responses(Server& server, std::string_view in) {
+  const bool gated = server.reads_changes;
+  if (gated) [[unlikely]]
+    in = use<ChangeGate>().cleared_part(server, in);
+  size_t done = in.empty() || server.overlap.active() ? 0 : use<ResponseRelay>().forward(server, in);
+  // The relay stops at a warning that activates the overlap.
+  if (done < in.size() && server.overlap.active() && server.hidden_queries == 0) [[unlikely]]
+    done += use<CanceledCommits>().forward(server, in.substr(done));
+  if (gated) [[unlikely]]
+    ChangeGate::limit_input(server);
+  return done;
+}
+
 void Dispatcher::server_input(Server& server, std::string_view bytes) {
   if (server.state == ServerState::connecting) return;
+  server.received += bytes.size();
   std::string joined;
   if (!server.held.empty()) {
     joined.swap(server.held);
@@ -124,11 +138,10 @@ void Dispatcher::server_input(Server& server, std::string_view bytes) {
       // At once, so that the rest of a pipeline runs on the same server.
       if (held && !server.session.reset.holds_input() && !server.closing()) resume(*server.client);
     }
-    if (done < bytes.size() && server.hidden_queries == 0 && !server.overlap.active())
-      done += use<ResponseRelay>().forward(server, {bytes.data() + done, bytes.size() - done});
-    // The relay stops at a warning that activates the overlap.
-    if (done < bytes.size() && server.overlap.active() && server.hidden_queries == 0) [[unlikely]]
-      done += use<CanceledCommits>().forward(server, bytes.substr(done));
+    if (done < bytes.size() && server.hidden_queries == 0)
+      done += relay_responses(server, {bytes.data() + done, bytes.size() - done});
+  } else if (server.observer && server.observer->ready) {
+    done = use<StandbyWatch>().responses(server, bytes);
   } else {
     done = use<InternalQueries>().idle_responses(server, bytes);
   }

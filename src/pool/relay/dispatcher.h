@@ -6,6 +6,7 @@
 #include "pool/login/client_login.h"
 #include "pool/relay/cancel.h"
 #include "pool/relay/canceled_commits.h"
+#include "pool/relay/change_gate.h"
 #include "pool/relay/hidden_queries.h"
 #include "pool/relay/internal_queries.h"
 #include "pool/relay/request_relay.h"
@@ -17,9 +18,9 @@
 
 namespace pgdba::pool {
 
-class Dispatcher
-    : Component<Assignment, CancelRequests, CanceledCommits, ClientAuthenticator, HiddenQueries, InternalQueries,
-                Orphans, RecoveryDriver, RequestRelay, ResponseRelay, ServerAuthenticator> {
+class Dispatcher : Component<Assignment, CancelRequests, CanceledCommits, ChangeGate, ClientAuthenticator,
+                             HiddenQueries, InternalQueries, Orphans, RecoveryDriver, RequestRelay, ResponseRelay,
+                             ServerAuthenticator, StandbyWatch> {
  public:
   using Component::Component;
   void client_input(Client& client, std::string_view bytes);
@@ -29,6 +30,7 @@ class Dispatcher
 
  private:
   size_t idle_input(Client& client, std::string_view in);
+  size_t relay_responses(Server& server, std::string_view in);
   // Keeps the unconsumed input. If it is in `joined`, that string is moved, so that a long message is not copied again
   // with each piece.
   static void keep_rest(Conn& conn, std::string& joined, std::string_view bytes, size_t done);

@@ -44,6 +44,13 @@ bool names_statement(char type, std::string_view message) {
 
 bool refuses_statement(Client& client, const Traces& traces) { return client.server->session.tracker.refuses(traces) || refuses_pin(client, traces); }
 
+// A statement can be prepared, or its cursor be read later, so the client remains a logical consumer.
+[[gnu::always_inline]] inline void find_change_functions(Client& client, const MessageCursor& cursor) {
+  client.passes_text = *cursor.at == wire::frontend::query || *cursor.at == wire::frontend::parse;
+  if (!client.passes_text) return;
+  if (cursor.whole() ? names_change_function(cursor.seen()) : client.change_functions.scan(cursor.seen())) client.reads_changes = true;
+}
+
 // True: the current request waits for all earlier ones.
 bool waits_for_responses(Server& server) {
   server.hold_until_answered();
@@ -202,6 +209,7 @@ size_t RequestRelay::forward(Client& client, std::string_view in) {
   MessageCursor cursor{in.data(), in.data(), in.data() + in.size(), 0};
   if (client.pass != 0) {
     const size_t more = std::min<size_t>(client.pass, in.size());
+    if (client.passes_text && client.change_functions.scan(in.substr(0, more))) client.reads_changes = true;
     client.pass -= static_cast<uint32_t>(more);
     cursor.at += more;
   }
@@ -223,6 +231,7 @@ size_t RequestRelay::forward(Client& client, std::string_view in) {
     if (step == Step::lost) return in.size();
     if (step == Step::incomplete) break;
     if (server.session.reset.pending() && ends_batch(*cursor.at)) server.session.reset.batch_ended();
+    find_change_functions(client, cursor);
     const size_t taken = cursor.seen().size();
     client.pass = static_cast<uint32_t>(cursor.size - taken);
     cursor.at += taken;
@@ -235,6 +244,7 @@ size_t RequestRelay::forward(Client& client, std::string_view in) {
   }
   context_.batch.pass(cursor.run, cursor.at);
   server.flush();
+  if (client.reads_changes && !server.requests.empty()) [[unlikely]] server.reads_changes = true;
   const auto done = static_cast<size_t>(cursor.at - in.data());
   if (server.session.reset.pending()) server.session.reset.note_requests({in.data(), done});
   if (server.guard.active()) server.guard.requests_sent({in.data(), done});

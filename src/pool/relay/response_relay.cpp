@@ -73,6 +73,7 @@ ResponseRelay::Response ResponseRelay::abandon_block(Server& server, MessageCurs
     server.hidden_rows = false;
     server.statements.requests_answered();
     server.cancel_again = false;
+    if (server.reads_changes && server.transaction.status() == 'I') [[unlikely]] server.end_reading_changes();
   }
   if (server.transaction.status() != 'I') {
     client.input_at = now();  // from now on it is idle in its transaction

@@ -5,6 +5,7 @@
 
 #include "pool/pools/login_failures.h"
 #include "pool/servers/connection_slots.h"
+#include "pool/servers/standby_watch.h"
 
 namespace pgdba::pool {
 
@@ -216,6 +217,7 @@ void Assignment::recycle(Server& server) {
 void Assignment::make_idle(Server& server) {
   Pool& pool = *server.pool;
   if (server.closing()) return;
+  if (server.observer) [[unlikely]] return StandbyWatch::logged_in(server);
   if (!use<CommitConfirmer>().idle() && use<CommitConfirmer>().takes(server)) [[unlikely]] return;
   server.move_to(ServerState::idle);
   if (pool.catalog.polls && polls_catalog(server)) return;

@@ -9,7 +9,7 @@
 namespace pgdba::pool {
 
 std::span<const RuleName> rule_names() {
-  static constexpr std::array<RuleName, 17> names{{{"newest_term_only", &Rules::newest_term_only},
+  static constexpr std::array<RuleName, 18> names{{{"newest_term_only", &Rules::newest_term_only},
                                                    {"fresh_view_only", &Rules::fresh_view_only},
                                                    {"supported_leader_only", &Rules::supported_leader_only},
                                                    {"hold_in_switchover", &Rules::hold_in_switchover},
@@ -25,7 +25,8 @@ std::span<const RuleName> rule_names() {
                                                    {"id_boundary", &Rules::id_boundary},
                                                    {"replicated_commit", &Rules::replicated_commit},
                                                    {"proven_read", &Rules::proven_read},
-                                                   {"identical_results", &Rules::identical_results}}};
+                                                   {"identical_results", &Rules::identical_results},
+                                                   {"replicated_changes", &Rules::replicated_changes}}};
   return names;
 }
 

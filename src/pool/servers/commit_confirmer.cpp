@@ -7,10 +7,6 @@ namespace pgdba::pool {
 
 namespace {
 
-constexpr Micros kFirstConfirmationRetry = 100ms;
-constexpr int kMostDoublings = 4;
-constexpr uint32_t kLastBackendPid = 1 << 22;  // Linux has no higher one; poolers give their clients random numbers
-
 constexpr CloseReason kUnconfirmed{
     .sqlstate = "08007",
     .text = "the commit was canceled, and whether it has reached the synchronous standbys is not known"};
@@ -21,10 +17,6 @@ std::string backends_query(const std::string& pids) {
          "SET LOCAL statement_timeout=0;SHOW synchronous_standby_names;SELECT pg_catalog.pg_is_in_recovery();"
          "SELECT pid FROM pg_catalog.pg_stat_get_activity(NULL) WHERE pid OPERATOR(pg_catalog.=) ANY('{" +
          pids + "}'::pg_catalog.int8[])";
-}
-
-bool is_beside(const Server& one, const Server& other) {
-  return one.pool == other.pool && one.address == other.address;
 }
 
 }  // namespace
@@ -60,7 +52,7 @@ bool CommitConfirmer::is_usable(const Server& helper, const Server& server) cons
 }
 
 void CommitConfirmer::back_off(ConfirmationWait& wait) const {
-  wait.retry_at = now() + (kFirstConfirmationRetry.count() << std::min(wait.attempts++, kMostDoublings));
+  wait.retry_at = now() + helper_retry_delay(wait.attempts++);
 }
 
 void CommitConfirmer::progress() {

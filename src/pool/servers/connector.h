@@ -11,6 +11,15 @@
 
 namespace pgdba::pool {
 
+inline constexpr uint32_t kLastBackendPid =
+    1 << 22;  // Linux has no higher one; poolers give their clients random numbers
+
+// Between the attempts to use a server that is Server::beyond_limits.
+inline TimePoint helper_retry_delay(int attempts) {
+  constexpr int kMostDoublings = 4;
+  return Micros(100ms).count() << std::min(attempts, kMostDoublings);
+}
+
 class Connector : Component<ConnectionSlots, Registry, ServerPicker, WorkerSharing> {
  public:
   using Component::Component;

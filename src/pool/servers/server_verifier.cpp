@@ -1,10 +1,13 @@
 #include "pool/servers/server_verifier.h"
 
+#include <fmt/format.h>
+
 #include <utility>
 
 #include "base/postgres_versions.h"
 #include "base/text.h"
 #include "pool/servers/cluster_state.h"
+#include "wire/logical_stream_lock.h"
 
 namespace pgdba::pool {
 
@@ -27,7 +30,12 @@ void ServerVerifier::logged_in(Server& server) {
 
 void ServerVerifier::verify(Server& server) {
   const bool takes_sql = !(server.replication && server.client->physical) && is_postgresql(*server.pool);
-  const std::string query = takes_sql ? directory_.verify_query(*server.pool) : std::string();
+  std::string query = takes_sql ? directory_.verify_query(*server.pool) : std::string();
+  // Only the last row is verified.
+  if (takes_sql && server.replication) {
+    query = fmt::format("SELECT pg_catalog.pg_try_advisory_lock_shared({},{});{}", wire::kLogicalStreamLockClass,
+                        wire::kLogicalStreamLockObject, query);
+  }
   server.login->checked = !server.replication && !query.empty();
   if (!query.empty()) return server.start_query(InternalQuery::verify, query);
   if (expects_primary(*server.pool) && settings_.rules.verify_first) {

@@ -56,15 +56,33 @@ void FunctionCalls::assigned() {
   if (survey == nullptr || survey->needs_texts()) texts_.recorded = true;
 }
 
+void FunctionCalls::add_text(std::string_view sql) {
+  texts_.add(sql);
+  if (!server_.reads_changes && may_read_changes(sql)) server_.reads_changes = true;
+}
+
+// Through a function or a view. Few databases have one, and in these a name counts until its definition has been read.
+bool FunctionCalls::may_read_changes(std::string_view sql) {
+  Catalog& catalog = state_.catalog.current();
+  if (!catalog.last_survey().unnamed.reads_changes) return false;
+  std::optional<References> references = references_of(sql, state_.quoting());
+  return !references || std::ranges::any_of(*references, [&](Reference each) {
+    each.call = std::min(each.call, Call::possible);
+    if (!catalog.versions().matters(each)) return false;
+    const SummaryRef* summary = catalog.summary_of(each);
+    return summary == nullptr || (*summary)->behavior.reads_changes;
+  });
+}
+
 // Its parameter types are recorded as quoted names.
 void FunctionCalls::add_prepared_text(std::string_view body) {
   const std::string_view text = body.substr(0, body.find('\0'));
   References types;
   add_parameter_types(types, body);
-  if (types.empty()) return texts_.add(text);
+  if (types.empty()) return add_text(text);
   std::string all;
   for (const Reference& type : types) all += '"' + type.name + "\";";
-  texts_.add(all.append(text));
+  add_text(all.append(text));
 }
 
 // False: a summary is missing, or the mode does not allow it.

@@ -41,7 +41,7 @@ class FunctionCalls : SessionPart {
   void assigned();
   void record_texts() { texts_.recorded = true; }
   void note_text(std::string_view sql) {
-    if (texts_.recorded) texts_.add(sql);
+    if (texts_.recorded) add_text(sql);
   }
   void note_prepared_text(std::string_view parse_body) {  // after the name
     if (texts_.recorded) add_prepared_text(parse_body);
@@ -70,7 +70,9 @@ class FunctionCalls : SessionPart {
     const SummaryRef* summary;  // null: it leads nowhere
   };
 
+  void add_text(std::string_view sql);
   void add_prepared_text(std::string_view body);
+  bool may_read_changes(std::string_view sql);
   [[nodiscard]] Ddl ddl_of() const;
   void want(const References& references);
   bool collect(const Traces& traces, const References& references, std::vector<Name>& names);

@@ -6,6 +6,7 @@
 #include "base/sql_lexer.h"
 #include "base/text.h"
 #include "pool/sql/builtin_functions.h"
+#include "pool/sql/change_functions.h"
 #include "pool/sql/parser_dependence.h"
 #include "wire/pg_frame.h"
 
@@ -275,6 +276,7 @@ void Behavior::add(const Behavior& more) {
   unverifiable = unverifiable || more.unverifiable;
   external = external || more.external;
   reads_session = reads_session || more.reads_session;
+  reads_changes = reads_changes || more.reads_changes;
   has_body = has_body || more.has_body;
 }
 
@@ -304,6 +306,7 @@ void read_source(Source& source, std::string_view text, Language language, bool 
   // A function that closes its own connection would otherwise pin every caller.
   if (std::ranges::count(own.references, "dblink_disconnect", &Reference::name) != 0)
     own.behavior.kinds &= ~trace::resource;
+  own.behavior.reads_changes = names_change_function(text);
   source.behavior.add(own.behavior);
   References& all = source.references;
   all.insert(all.end(), own.references.begin(), own.references.end());
@@ -334,6 +337,7 @@ Behavior behavior_of_builtin(const std::string& name, Arguments arguments) {
   Behavior behavior;
   add_traces(behavior, traces);
   behavior.dynamic = !traces.functions.empty();
+  behavior.reads_changes = names_change_function(name);
   return behavior;
 }
 

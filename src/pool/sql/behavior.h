@@ -48,6 +48,7 @@ struct Behavior {
   bool unverifiable = false;            // it runs compiled code or a foreign server's, which could write
   bool external = false;                // it can have effects that a rollback does not undo
   bool reads_session = false;           // it names a way to read a setting or the role
+  bool reads_changes = false;           // it names a function that decodes logical changes
   bool has_body = false;                // of a function that is not compiled
 
   void add(const Behavior& more);

@@ -321,10 +321,12 @@ TEST_F(Features, ReplicationHasItsOwnServer) {
   wire::append_authentication_ok(bytes);
   bytes += status("server_version", "15.9") + status("in_hot_standby", "off");
   core().server_input(server, bytes + ready('I'));
+  EXPECT_TRUE(take(server).contains("pg_try_advisory_lock_shared"));
+  core().server_input(server, ready('I'));
   EXPECT_EQ(types(take(client)), "RSSKZ");
   EXPECT_EQ(client.server, &server);
   core().client_input(client, query("IDENTIFY_SYSTEM"));
-  core().server_input(server, complete("IDENTIFY_SYSTEM") + ready('I'));
+  core().server_input(server, ready('I'));
   EXPECT_EQ(client.server, &server) << "not released between statements";
   EXPECT_EQ(core().load(Route::fixed).assigned, 0) << "a switchover does not wait for it";
   core().client_gone(client);

@@ -48,10 +48,11 @@ INSTANTIATE_TEST_SUITE_P(Rules, PoolerMutation,
                                          Broken{"supported_leader_only", 20, "Q", "q4"}, Broken{"id_before_commit", 30, "bytes", kRecoveryFocus},
                                          Broken{"id_boundary", 30, "A", kRecoveryFocus}, Broken{"replicated_commit", 60, "A", kRecoveryFocus},
                                          Broken{"proven_read", 30, "bytes", kRecoveryFocus},
-                                         Broken{"identical_results", 60, "bytes", kRecoveryFocus}, Broken{"standby_in_recovery", 200, "B", kStandbyFocus}),
+                                         Broken{"identical_results", 60, "bytes", kRecoveryFocus}, Broken{"standby_in_recovery", 200, "B", kStandbyFocus},
+                                         Broken{"replicated_changes", 30, "A", kLogicalFocus}),
                          [](const auto& each) { return std::string(each.param.rule); });
 
-TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 17u); }
+TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 18u); }
 
 // Stops as soon as every case has occurred. `make test-sim` checks the safety of the first 500 seeds.
 TEST(PoolerRecovery, CrashesHitEveryKindOfMessageAndProduceEveryOutcome) {
