@@ -31,7 +31,7 @@ def search(program, capsys):
 def require_success(failure):
     """A stall of the machine excuses no failure that concerns the data."""
     if failure:
-        promise(failure.check not in ("lost writes", "unexpected writes", "two primaries", "contents"), str(failure))
+        promise(failure.check not in ("lost writes", "unexpected writes", "two primaries", "contents", "logical replication"), str(failure))
         pytest.fail(str(failure), pytrace=False)
 
 

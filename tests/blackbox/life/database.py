@@ -50,7 +50,7 @@ def query(address, statement, database="postgres", seconds=30):
 def create(life):
     operator, machine = life.operator, life.machine()
     operator.run(machine, "psql", "--", "-c", ADMINISTRATOR)
-    if life.setup.slot:
+    if life.setup.slot or life.setup.logical:
         operator.run(machine, "cluster", "config", "set", "postgresql.parameters.wal_level=logical", "--yes")
         operator.run(machine, "cluster", "restart", "--pending", "--yes")
     life.heal()

@@ -80,6 +80,7 @@ class Environment(contextlib.ExitStack):
 
 class UpCluster(Environment):
     passfile = f"{UP_DIRECTORY}/pgpass"
+    client_host = "127.0.0.1"
 
     def create_cluster(self, operator):
         machine = self.new_machine()
@@ -96,7 +97,9 @@ class ServerCluster(Environment):
     passfile = f"{CONFIG_DIR}/pgpass"
 
     def create_cluster(self, operator):
-        self.enter_context(network_of(self.enter_context(contextlib.closing(Machine(self.switch, 250)))))
+        clients = self.enter_context(contextlib.closing(Machine(self.switch, 250)))
+        self.client_host = clients.address
+        self.enter_context(network_of(clients))
         first, *others = machines = [self.new_machine() for _ in range(3)]
         options = ("--pg-bin-dir", bin_dir(self.version), *TIMEOUT)
         token = operator.run(first, "node", "create", "--cluster", NAME, *options).out.split()[-1]

@@ -22,11 +22,13 @@ TOURS = {
                "site_create site_swap forced_promotion unlink",
     "routine": "toggle_slot replica_falls_behind agent_exits_in_pause switchover revoke_leases delete_leader_key kill_etcd_leader etcd_loses_data "
                "kill_start toggle_slot",
+    "logical": "switchover restart_pending failover kill_start stop_start freeze_thaw reinit switchover down_up",
 }
 
 
 def tour(name):
-    setups = {"up": Setup("up", 14, slot=True), "servers": Setup("servers", 17, slot=True), "routine": Setup("up", 14, own_archive=True)}
+    setups = {"up": Setup("up", 14, slot=True), "servers": Setup("servers", 17, slot=True), "routine": Setup("up", 14, own_archive=True),
+              "logical": Setup("up", 17, logical=True)}
     return Plan(setups[name], tuple(map(Step, TOURS[name].split())))
 
 
@@ -60,7 +62,7 @@ def draw(seed, environment, length=LENGTH):
     generator = random.Random(f"{environment} {seed}")
     # A life ends at its first failure. If every database had every feature, one defect would hide the others.
     setup = Setup(environment, generator.choice((14, 14, 17)), slot=generator.random() < 0.5, plain=seed % 2 == 0,
-                  own_archive=environment == "up" and seed % 3 == 0)
+                  own_archive=environment == "up" and seed % 3 == 0, logical=seed % 3 == 1)
     state, steps = State.initial(setup), []
     for _ in range(length):
         steps.append(draw_step(generator, environment, state))

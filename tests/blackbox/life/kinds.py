@@ -19,11 +19,14 @@ class State:
     removed_server: bool = False
     monitoring: bool = False
     own_archive: bool = False
+    logical: bool = False
 
     @classmethod
     def initial(cls, setup):
         if setup.own_archive:
             return cls(servers=False, backups="unsupported", upgrade="finished", own_archive=True)
+        if setup.logical:
+            return cls(servers=setup.environment == "servers", backups="unsupported", upgrade="finished", logical=True)
         return cls(servers=setup.environment == "servers", backups="new" if setup.version < NEWEST_WITH_BACKUPS else "unsupported")
 
     @property

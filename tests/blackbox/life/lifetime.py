@@ -19,6 +19,7 @@ from .generator import KINDS
 from .kinds import State
 from .ledger import Ledger, Loss
 from .operations import Operator, Refusal
+from .outside import OutsideServer
 from .plan import Failure, Violation, require
 from .storage import Storage
 
@@ -46,7 +47,7 @@ class Life:
         self.workload, self.credentials = database.Workload(self), Credentials()
         self.has_schema, self.checks = False, itertools.count()
         self.parameters = {}  # those that the steps have set
-        self.physical_slots, self.storage = set(), None
+        self.physical_slots, self.storage, self.outside = set(), None, None
         self.restore_points, self.rollback_point = [], None
         # As of the last time that the cluster was healthy.
         self.primary, self.replicas, self.kept, self.version, self.paused = None, [], [], setup.version, False
@@ -95,6 +96,9 @@ class Life:
         self.has_schema = True
         if self.setup.own_archive:
             self.storage = Storage(self)
+        if self.setup.logical:
+            self.outside = self.environment.enter_context(OutsideServer(self))
+            self.outside.create()
         self.environment.enter_context(self.ledger)
         self.check()
 
@@ -119,6 +123,8 @@ class Life:
         observer = self.running[next(self.checks) % len(self.running)]
         await_agreement(observer.origin, lambda: self.status(observer.machine))
         self.check_data(self.primary.address)
+        if self.outside:
+            self.outside.check()
         self.credentials.check(self)
         require(bool(self.kept) != self.state.complete, "effect", f"the upgrade is {self.state.upgrade}, but the kept members are {self.kept}")
         for member in self.running:

@@ -13,6 +13,7 @@ class Setup:
     plain: bool = False  # it has no login trigger, and no index that depends on the search path
     installed: bool = False  # the distribution's programs are used, so there is no version to upgrade to
     own_archive: bool = False  # the cluster has an archive_command of its own, and therefore neither backups nor an upgrade
+    logical: bool = False  # another server subscribes and publishes; no step returns to an earlier time or changes the site
 
 
 @dataclasses.dataclass(frozen=True)

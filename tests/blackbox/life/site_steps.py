@@ -40,7 +40,7 @@ def return_to_first_site(life, choice, disturb):
     life.heal()
 
 
-@step("node token", "node create", weight=3, seconds=6, when=lambda state: all_upgraded(state) and not state.site, then={"site": True})
+@step("node token", "node create", weight=3, seconds=6, when=lambda state: all_upgraded(state) and not (state.site or state.logical), then={"site": True})
 def site_create(life, choice):
     machine = life.environment.new_machine()
     life.operator.run_step(machine, "node", "create", "--standby-of", issue_token(life, "--standby"), "--pg-bin-dir", bin_dir(life.version), *TIMEOUT)
