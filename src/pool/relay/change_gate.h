@@ -1,4 +1,4 @@
-// Keeps a logical consumer behind the synchronous standbys (docs/design/logical-replication.md). PostgreSQL decodes a
+// Keeps a logical consumer behind the synchronous standbys (docs/design/logical-consumers.md). PostgreSQL decodes a
 // commit as soon as it is on its own disk, where a failover can still discard it.
 //
 // Invariants: while Backend::reads_changes is set, a message that can carry changes or a WAL position is relayed only
