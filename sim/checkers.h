@@ -71,6 +71,7 @@ class Checkers {
 
   [[nodiscard]] const std::vector<RecordId>& unacknowledged() const { return unacknowledged_; }
   [[nodiscard]] const std::optional<Violation>& violation() const { return violation_; }
+  [[nodiscard]] RecordId newest_acknowledged() const { return acknowledged_.empty() ? 0 : acknowledged_.back(); }
   [[nodiscard]] size_t acknowledged() const { return acknowledged_.size(); }
   [[nodiscard]] int newest() const { return newest_; }
   [[nodiscard]] model::Term newest_term() const { return newest_term_; }

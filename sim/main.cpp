@@ -30,7 +30,7 @@ constexpr const char* kUsage =
     "  --seed S        replay one seed with its trace\n"
     "  --jobs J        threads (default: one per processor)\n"
     "  --mutate RULE   switch one rule of ha/rules.h or pool/connection/rules.h off\n"
-    "  --focus RULE    the directed schedule for RULE (of ha/rules.h, or cascades, failsafe, logical, pair, patroni, pool, recovery, standby)\n"
+    "  --focus RULE    the directed schedule for RULE (of ha/rules.h, or cascades, failsafe, logical, pair, patroni, pool, reads, recovery, standby)\n"
     "  --minimise      with --seed: leave out the faults that the violation does not need\n"
     "  --safety-only   judge A and B only, not C and D\n"
     "  --poolers       most seeds also have clients that go through real poolers (src/pool)\n"

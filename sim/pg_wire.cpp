@@ -212,6 +212,7 @@ void Session::message(char type, std::string_view body) {
   switch (type) {
     case wire::frontend::terminate: return leave();
     case wire::frontend::query: return query(std::string(wire::parse_query(body).value_or("")));
+    case wire::frontend::function_call: return call_function(body);
     case wire::frontend::parse: whole = parse(body); break;
     case wire::frontend::bind: whole = bind(body); break;
     case wire::frontend::describe: whole = describe(body); break;
@@ -234,8 +235,7 @@ void Session::message(char type, std::string_view body) {
 
 void Session::say_what_it_is() {
   const std::string id = std::to_string(pg_.dir.system_id), term = std::to_string(pg_.loaded().term);
-  const bool standby = pg_.phase() != Postgres::Phase::primary && pg_.phase() != Postgres::Phase::stopping;
-  const std::array<wire::Value, 5> row{wire::Value(standby ? "t" : "f"), wire::Value(id), pg_.loaded().term > 0 ? wire::Value(term) : wire::Value(),
+  const std::array<wire::Value, 5> row{wire::Value(in_recovery() ? "t" : "f"), wire::Value(id), pg_.loaded().term > 0 ? wire::Value(term) : wire::Value(),
                                        wire::Value(pg_.loaded().gate_closed ? "t" : "f"), wire::Value(pg_.starts())};
   wire::append_row_description(out_, std::array<wire::Column, 5>{});
   wire::append_data_row(out_, row);
@@ -259,6 +259,8 @@ void Session::answer_after(Duration pause, void (Session::*answer)()) {
 void Session::query(const std::string& sql) {
   if (sql == pool::verify_sql()) return say_what_it_is();
   if (sql.starts_with(pool::verify_sql()) && sql.ends_with(pool::kAfterAPause)) return answer_after(3ms, &Session::say_what_it_is);
+  if (sql.starts_with(kFindWrite)) return find_write(sql.substr(kFindWrite.size()));
+  if (sql.contains("pg_walfile_name") || sql.contains("pg_wal_lsn_diff")) return read_position(sql);
   if (sql == kReadChanges) return read_changes();
   if (sql.contains("pg_stat_get_wal_senders")) return answer_after(10ms, &Session::sample_standbys);
   if (sql.empty()) {

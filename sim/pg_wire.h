@@ -75,7 +75,12 @@ class Session : public std::enable_shared_from_this<Session> {
   bool transaction_status(std::string_view id);
   std::optional<bool> transaction_statement(std::string_view sql, bool simple);  // as execute(); nothing: it is another statement
   bool fails_at(Boundary boundary);
-  // logical_consumer.cpp
+  // polling_clients.cpp
+  [[nodiscard]] bool in_recovery() const;
+  [[nodiscard]] Lsn visible_position() const;
+  void find_write(std::string_view id);
+  void read_position(std::string_view sql);
+  void call_function(std::string_view body);
   void read_changes();
   void sample_standbys();
 

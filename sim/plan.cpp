@@ -190,6 +190,12 @@ void draw_poolers(Plan& plan) {
   }
 }
 
+void draw_current_readers(Plan& plan) {
+  Random random(plan.seed * 0x9E3779B97F4A7C15ull + 0x72656164);
+  plan.current_readers = 2;
+  for (Time at = 4s; at < plan.length - 2s; at += draw(random, 1s, 6s)) add(plan, random, Kind::block_replay, at);
+}
+
 // Members that go away for long, and servers that do not keep everything for them.
 void draw_absences(Plan& plan) {
   Random random(plan.seed * 0x9E3779B97F4A7C15ull + 0x736c6f74);
@@ -288,7 +294,7 @@ static void focus_on_recovery(Plan& plan, Random& random) {
 }
 
 bool is_general_focus(std::string_view focus) {
-  return std::set{kCascadeFocus, kFailsafeFocus, kLogicalFocus, kPairFocus, kPatroniFocus, kPoolFocus, kRecoveryFocus, kStandbyFocus}.contains(focus);
+  return std::set{kCascadeFocus, kFailsafeFocus, kLogicalFocus, kPairFocus, kPatroniFocus, kPoolFocus, kReadsFocus, kRecoveryFocus, kStandbyFocus}.contains(focus);
 }
 
 Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
@@ -299,9 +305,10 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
     ordinary.focus.clear();
     return ordinary;
   }
-  if (focus == kLogicalFocus) {
+  if (focus == kLogicalFocus || focus == kReadsFocus) {
     Plan pooled = draw_plan(seed, std::string(kPoolFocus), poolers);
-    pooled.logical_consumer = true;
+    pooled.logical_consumer = focus == kLogicalFocus;
+    if (focus == kReadsFocus) draw_current_readers(pooled);
     return pooled;
   }
   if (focus == kStandbyFocus) {

@@ -131,6 +131,7 @@ struct Traffic {
   int pooled_writers = 0;
   int pooled_readers = 0;
   bool logical_consumer = false;
+  int current_readers = 0;
   int pool_size = 2;
   size_t pool_statements = 200;
   bool pool_checks = false;   // check query and lifetime often
@@ -172,6 +173,8 @@ inline constexpr std::string_view kStandbyFocus = "standby";
 inline constexpr std::string_view kPoolFocus = "pool";
 // The same, with a logical consumer.
 inline constexpr std::string_view kLogicalFocus = "logical";
+// The same, with readers that must see every acknowledged write.
+inline constexpr std::string_view kReadsFocus = "reads";
 // Poolers with transaction recovery.
 inline constexpr std::string_view kRecoveryFocus = "recovery";
 

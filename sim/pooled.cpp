@@ -24,6 +24,7 @@ Pooled::Pooled(World& world) : message_faults(world), world_(world) {
 void Pooled::start() {
   for (const auto& pooler : poolers_) pooler->start();
   if (world_.plan.logical_consumer) consumer_.connect();
+  for (int i = 0; i < world_.plan.current_readers; ++i) current_readers_.emplace_back(world_).connect();
   for (const auto& client : clients_) {
     world_.events.after(draw(world_.pooled_random, 0ms, 200ms), [each = client.get()] { each->start(); });
   }

@@ -13,8 +13,8 @@
 #include <string_view>
 #include <vector>
 
-#include "logical_consumer.h"
 #include "message_faults.h"
+#include "polling_clients.h"
 #include "pooler_host.h"
 #include "stream.h"
 #include "wal.h"
@@ -144,6 +144,7 @@ class Pooled {
   std::vector<std::unique_ptr<SimPooler>> poolers_;
   std::vector<std::unique_ptr<PooledClient>> clients_;
   LogicalConsumer consumer_{world_};
+  std::deque<CurrentReader> current_readers_;
   std::map<std::string, Known> tags_;
   std::vector<std::string> failed_writes_;  // denied tags that have a commit record somewhere
   std::map<std::string, std::string> values_;

@@ -31,6 +31,7 @@ class PoolerFollow {
   [[nodiscard]] const pool::ClusterState& state() const { return state_; }
   [[nodiscard]] const pool::Leadership& leads() const { return leads_; }
   [[nodiscard]] const std::vector<std::string>& running() const { return running_; }
+  [[nodiscard]] uint32_t timeline_of(const std::string& name) const { return view_.members.contains(name) ? view_.members.at(name).value.timeline : 0; }
   [[nodiscard]] uint64_t system_identifier() const { return system_identifier_; }
   [[nodiscard]] Time holding_since() const { return holding_since_; }
   // What is too old about the view for lending on it, by the lease that the lock really has. Nothing: it is not, or the lock is

@@ -34,6 +34,7 @@ SimPooler::SimPooler(World& world, int number, const pool::Settings& settings)
   readers_.name = "ro";
   readers_.server_name = "postgres";
   readers_.route = pool::Route::replica;
+  if (world.plan.current_readers != 0) readers_.max_staleness = pool::Micros{};
 }
 
 SimPooler::~SimPooler() = default;
@@ -59,8 +60,16 @@ void SimPooler::round(Events::Fn fn) {
   process_.run(process_.life(), [this, fn = std::move(fn)] {
     core_->set_now(micros(world_.events.now()));
     fn();
-    core_->tidy();
+    end_round();
   });
+}
+
+void SimPooler::end_round() {
+  core_->tidy();
+  const pool::TimePoint due = core_->wake_time(), now = core_->now();
+  if (due == 0 || (wakes_at_ > now && wakes_at_ <= due + 1000)) return;
+  wakes_at_ = std::max(due, now + 1000);
+  later(std::chrono::ceil<Duration>(pool::Micros(wakes_at_ - now)), [] {});
 }
 
 void SimPooler::ticks() {
@@ -100,7 +109,7 @@ void SimPooler::news() {
   newest_term_ = std::max(newest_term_, follow_.state().number);
   core_->set_route(pool::Route::primary, pool::primary_route(follow_.state(), settings_.rules));
   core_->set_route(pool::Route::replica, pool::reader_route(follow_.state()));
-  core_->tidy();
+  end_round();
 }
 
 // ---- connections --------------------------------------------------------------------------------------------------
@@ -225,12 +234,12 @@ void SimPooler::connect(pool::Server& server) {
     auto found = sockets_.find(id);
     if (found != sockets_.end()) core_->server_lost(static_cast<pool::Server&>(*found->second.conn), why);
   };
-  const std::string target = server.arrival.preconnected ? server.member : target_of(*server.pool);
+  const std::string target = server.arrival.preconnected || (readers_.max_staleness && !server.member.empty()) ? server.member : target_of(*server.pool);
   const int member = world_.find(target);
   if (member < 0) return later(Duration{}, [lost] { lost("no member of the cluster is known to lead there"); });
   server.member = target;
   server.address = target;
-  server.term = server.pool->database->route == pool::Route::primary ? follow_.state().number : 0;
+  server.term = pool::is_of_leader(server) ? follow_.state().number : 0;
   const uint64_t life = process_.life();
   world_.network.send(place_, member, [this, id, member, lost, life] {
     if (!world_.node(member).powered) return;  // silence
@@ -313,6 +322,13 @@ std::string SimPooler::verify_result(const pool::Server& server, const std::vect
     world_.checkers.violate("B", fmt::format("{} accepts the primary {} without knowing its term (G5)", name_, server.member));
   }
   return refusal;
+}
+
+pool::ReadMembers SimPooler::read_members(const pool::Pool& /*pool*/) {
+  if (!readers_.max_staleness) return {};
+  const std::string leader = follow_.state().leader_reachable ? follow_.leads().leader : "";
+  const std::vector<std::string> members = follow_.running().empty() && !leader.empty() ? std::vector{leader} : follow_.running();
+  return {.preferred = members, .tolerated = members, .leader = leader};
 }
 
 pool::Ledger::Verdict SimPooler::take_server(const pool::Pool& pool, int limit) {

@@ -68,6 +68,8 @@ class SimPooler : public pool::Host, public pool::Directory, public pool::Ledger
   pool::Credentials credentials(const pool::Pool&) override { return {}; }
   std::string verify_query(const pool::Pool&) override;
   std::string verify_result(const pool::Server& server, const std::vector<std::optional<std::string>>& row) override;
+  pool::ReadMembers read_members(const pool::Pool& pool) override;
+  uint32_t timeline_of(const std::string& member) override { return follow_.timeline_of(member); }
   pool::CrashReport crash_report(const std::string&, uint32_t) override { return pool::CrashReport::not_named; }  // no statement causes a crash
   std::string may_use_console(const pool::Client&, bool) override { return "not allowed"; }
   std::string admit_client(const pool::Client&, const pool::Database&) override { return {}; }
@@ -96,6 +98,7 @@ class SimPooler : public pool::Host, public pool::Directory, public pool::Ledger
   void listen(Socket& socket, uint64_t id);
   void feed(uint64_t id);
   void watch_backlog(uint64_t id, int looks);
+  void end_round();
   void ticks();
   void news();
   void judge_bytes(const pool::Server& server, Socket& socket);
@@ -114,6 +117,7 @@ class SimPooler : public pool::Host, public pool::Directory, public pool::Ledger
   std::map<const pool::Pool*, int> taken_;
   uint64_t newest_term_ = 0;  // the number of the newest leadership of this life
   size_t next_replica_ = 0;
+  pool::TimePoint wakes_at_ = 0;
 };
 
 }  // namespace pgdba::sim

@@ -53,6 +53,8 @@ check_pooler() {
   matches POOL_MODE 'session|transaction|statement' "session, transaction or statement"
   export TRANSACTION_RECOVERY=${TRANSACTION_RECOVERY:-off}
   matches TRANSACTION_RECOVERY 'off|retry|replay' "off, retry or replay"
+  export MAX_STALENESS=${MAX_STALENESS:-5s}
+  matches MAX_STALENESS 'auto|[0-9]+(ms|s|min|h|d)?' "auto, or a time such as 0 or 5s"
   matches DEFAULT_POOL_SIZE "$number" "a number"
   matches MAX_CLIENT_CONN "$number" "a number"
   export FAILOVER_HOLD_TIMEOUT=${FAILOVER_HOLD_TIMEOUT:-30}

@@ -21,8 +21,8 @@ constexpr const char* kPairs = ": expected key=value pairs separated by spaces, 
 constexpr auto kDatabaseKeys = std::to_array<std::string_view>(
     {"dbname", "host", "port", "user", "password", "auth_user", "auth_query", "auth_dbname", "connect_query", "client_encoding", "datestyle",
      "timezone", "application_name", "pool_size", "min_pool_size", "reserve_pool_size", "pool_mode", "max_db_connections",
-     "max_db_client_connections", "server_lifetime", "query_wait_timeout", "load_balance_hosts", "role", "max_lag", "session_tracking",
-     "transaction_recovery"});
+     "max_db_client_connections", "server_lifetime", "query_wait_timeout", "load_balance_hosts", "role", "max_lag", "max_staleness",
+     "primary_fallback", "session_tracking", "transaction_recovery"});
 constexpr auto kUserKeys = std::to_array<std::string_view>(
     {"pool_mode", "pool_size", "reserve_pool_size", "max_user_connections", "max_user_client_connections", "query_timeout",
      "query_wait_timeout", "idle_transaction_timeout", "transaction_timeout", "client_idle_timeout"});
@@ -125,6 +125,19 @@ void read_max_lag(Values& values, const std::string& value, DatabaseEntry& entry
   entry.max_lag = *bytes;
 }
 
+void read_staleness(Values& values, const std::string& value, DatabaseEntry& entry) {
+  entry.automatic_staleness = iequals(value, "auto");
+  const auto time = entry.automatic_staleness ? Duration{} : parse_duration(value);
+  if (!time || *time < Duration{}) return values.bad("max_staleness", value, "auto, or a time such as 0 or 5s");
+  entry.max_staleness = std::chrono::duration_cast<microseconds>(*time);
+}
+
+void read_fallback(Values& values, const std::string& value, DatabaseEntry& entry) {
+  const auto allowed = parse_bool(value);
+  if (!allowed) return values.bad("primary_fallback", value, "on or off");
+  entry.primary_fallback = *allowed;
+}
+
 void read_tracking(Values& values, const std::string& value, DatabaseEntry& entry) {
   SessionTracking tracking{};
   if (read_value(value, tracking)) return values.bad("session_tracking", value, "catalog, functions, text, server or off");
@@ -183,6 +196,10 @@ void read_database_pair(Values& values, const std::string& key, const std::strin
     read_role(values, value, entry);
   } else if (key == "max_lag") {
     read_max_lag(values, value, entry);
+  } else if (key == "max_staleness") {
+    read_staleness(values, value, entry);
+  } else if (key == "primary_fallback") {
+    read_fallback(values, value, entry);
   } else if (key == "session_tracking") {
     read_tracking(values, value, entry);
   } else if (key == "transaction_recovery") {

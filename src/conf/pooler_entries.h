@@ -51,6 +51,9 @@ struct DatabaseEntry {
   std::optional<std::string> application_name;
   std::optional<Role> role;        // ours: which member of the cluster to connect to
   std::optional<int64_t> max_lag;  // ours, bytes: a replica that is further behind is passed over
+  std::optional<microseconds> max_staleness;  // ours
+  bool automatic_staleness = false;           // ours: max_staleness=auto
+  bool primary_fallback = true;               // ours
   std::optional<SessionTracking> session_tracking;  // ours
   std::optional<TransactionRecovery> transaction_recovery;  // ours
 

@@ -63,6 +63,10 @@ class Reader {
     for (const DatabaseEntry& entry : out_.config.databases) {
       if (entry.max_lag && entry.role == Role::primary)
         warn(fmt::format("max_lag of database \"{}\" has no effect: a primary has no replication lag", shown(entry.name)));
+      if (entry.max_staleness && entry.role.value_or(Role::primary) == Role::primary)
+        warn(fmt::format("max_staleness of database \"{}\" has no effect without role=replica or role=any", shown(entry.name)));
+      if (!entry.primary_fallback && entry.role != Role::replica)
+        warn(fmt::format("primary_fallback of database \"{}\" has no effect without role=replica", shown(entry.name)));
     }
     for (const Contradiction& each : check_pooler(out_.config)) {
       const auto& places = each.setting.empty() ? out_.config.places : out_.config.set_at;

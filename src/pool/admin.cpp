@@ -9,7 +9,7 @@ namespace pgdba::pool {
 namespace {
 
 bool concerns(const Pool& pool, std::string_view database) {
-  return database.empty() || pool.database->name == database;
+  return database.empty() || pool.database->entry() == database;
 }
 
 constexpr std::string_view kRemoved = "database removed";  // PgBouncer's message for KILL

@@ -2,6 +2,7 @@
 
 #include "pool/login/client_login.h"
 #include "pool/pools/pins.h"
+#include "pool/pools/routed_reads.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {
@@ -26,6 +27,11 @@ void Closer::client_gone(Client& client) {
 void Closer::close_client(Client& client, CloseReason reason) {
   std::string last;
   if (client.recovery) reason = use<RecoveryDriver>().close(client, reason, last);
+  if (client.read.home != nullptr) {
+    client.unlink();
+    publish(*client.pool);
+    return_home(client);
+  }
   if (!reason.text.empty()) host_.log(LogLevel::warning, &client, "pooler error: " + std::string(reason.text));
   if (!client.own) {
     const std::string_view why = !reason.log_text.empty() ? reason.log_text
@@ -81,8 +87,8 @@ void Closer::close_client(Client& client, CloseReason reason) {
 void Closer::close_server(Server& server, std::string_view why) {
   if (server.orphan) return use<Orphans>().close(server, why);
   server.standby_watch.unlink();
-  if (server.observer && server.observer->ready) return use<StandbyWatch>().close(server, why);
-  if (server.observer) use<StandbyWatch>().login_failed(server, why);
+  if (server.observer) server.observer->owner->closed(server, why);
+  if (server.observer && server.observer->ready) return use<Observers>().close(server, why);
   Pool& pool = *server.pool;
   if (!server.arrival.failed_as_before) {
     use<ConnectFailures>().flush_log(server);
@@ -130,6 +136,7 @@ void Closer::server_lost(Server& server, std::string_view why) {
         server, {.text = std::string(why), .sqlstate = "08006", .at = now(), .from_server = false});
     return;
   }
+  if (server.observer) return server.close(why);
   note_loss(*server.pool);
   if (!server.wants_input()) return;  // its last messages are unread; the host reports the loss again after them
   use<RecoveryDriver>().server_lost(server, LossCause::closed, why);

@@ -11,17 +11,17 @@
 #include "pool/servers/assignment.h"
 #include "pool/servers/connect_failures.h"
 #include "pool/servers/connector.h"
+#include "pool/servers/observers.h"
 #include "pool/servers/orphans.h"
 #include "pool/servers/recovery_driver.h"
 #include "pool/servers/replica_reads.h"
 #include "pool/servers/server_picker.h"
 #include "pool/servers/server_verifier.h"
-#include "pool/servers/standby_watch.h"
 
 namespace pgdba::pool {
 
 class Closer : Component<Assignment, BackendSignals, CancelRequests, ConnectFailures, Connector, Orphans,
-                         RecoveryDriver, Registry, ReplicaReads, ServerPicker, ServerVerifier, StandbyWatch> {
+                         RecoveryDriver, Registry, ReplicaReads, ServerPicker, ServerVerifier, Observers> {
  public:
   using Component::Component;
   void client_gone(Client& client);

@@ -24,10 +24,10 @@ struct ComponentSet : Holder<All>... {
 };
 
 struct Components
-    : ComponentSet<Registry, Admission, LoginChecks, ClientAuthenticator, ServerPicker, ReplicaReads, ConnectionSlots, WorkerSharing, Connector, Preconnector,
-                   CommitConfirmer, StandbyWatch, Assignment, ServerKind, UnixSocketSwitch, ConnectFailures, ServerVerifier, ServerAuthenticator, RecoveryDriver, Orphans,
-                   Routing, PrimaryRefusal, CancelRequests, BackendSignals, SessionReports, InternalQueries, HiddenQueries, ResponseRelay, CanceledCommits,
-                   ChangeGate, RequestRelay, Dispatcher, Closer, Admin, Maintenance> {
+    : ComponentSet<Registry, Admission, LoginChecks, ClientAuthenticator, ServerPicker, ConnectionSlots, WorkerSharing, Connector, Observers, ReadPositions,
+                   ReplicaReads, Preconnector, CommitConfirmer, StandbyWatch, Assignment, ReadRouter, ReadGate, ServerKind, UnixSocketSwitch, ConnectFailures,
+                   ServerVerifier, ServerAuthenticator, RecoveryDriver, Orphans, Routing, PrimaryRefusal, CancelRequests, BackendSignals, SessionReports,
+                   InternalQueries, HiddenQueries, ResponseRelay, CanceledCommits, ChangeGate, RequestRelay, Dispatcher, Closer, Admin, Maintenance> {
   using ComponentSet::ComponentSet;
 };
 
@@ -79,10 +79,13 @@ void Core::progress() {
 }
 
 void Core::tidy() {
+  context_.wake_at = 0;
   progress<BackendSignals>();
   progress<CommitConfirmer>();
   progress<Admin>();
   progress<RecoveryDriver>();
+  progress<ReadGate>();
+  progress<ReadPositions>();
   progress<ChangeGate>();
   progress<StandbyWatch>();
   if (components_->get<Registry>().has_dead()) components_->get<Registry>().free_dead();
@@ -145,6 +148,7 @@ Pool& Core::pool_for(Database& database, const std::string& server_user, const U
 Pool* Core::find_pool(std::string_view database, std::string_view user) { return components_->get<Registry>().find_pool(database, user); }
 const std::vector<std::unique_ptr<Pool>>& Core::pools() const { return components_->get<Registry>().pools(); }
 const ClientList& Core::clients() const { return components_->get<Registry>().clients(); }
+const ClientQueue& Core::waiting_reads() const { return components_->get<ReadPositions>().waiting(); }
 void Core::watch_servers(std::function<void()> closed) { components_->get<Registry>().watch_servers(std::move(closed)); }
 void Core::pause(std::string_view database) { Event<Admin>(*this)->pause(database); }
 bool Core::resume(std::string_view database) { return Event<Admin>(*this)->resume(database); }

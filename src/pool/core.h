@@ -30,6 +30,8 @@ class Core {
   [[nodiscard]] TimePoint now() const { return context_.now; }
   void tick();
   void tidy();
+  // After tidy(): when the next round is due even without an event; 0: at the next tick.
+  [[nodiscard]] TimePoint wake_time() const { return context_.wake_at; }
 
   // Clients.
   Client& accept(void* socket);
@@ -79,6 +81,7 @@ class Core {
   Pool* find_pool(std::string_view database, std::string_view user);
   [[nodiscard]] const std::vector<std::unique_ptr<Pool>>& pools() const;
   [[nodiscard]] const ClientList& clients() const;
+  [[nodiscard]] const ClientQueue& waiting_reads() const;  // for a WAL position; they are in no queue of their pools
   [[nodiscard]] ParameterSpace& parameters() { return context_.parameters; }
   [[nodiscard]] const Settings& settings() const { return context_.settings; }
   // `closed` is called whenever a server connection has closed. It must not call the core.

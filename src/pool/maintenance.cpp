@@ -4,6 +4,7 @@
 #include <string>
 
 #include "pool/pools/login_failures.h"
+#include "pool/pools/routed_reads.h"
 #include "pool/servers/cluster_state.h"
 #include "wire/pg_build.h"
 
@@ -13,6 +14,8 @@ namespace {
 
 // How long a client waits for a busy server when new ones cannot log in because the password has changed.
 constexpr Micros kWaitAfterPasswordChange = 2s;
+// How long a routed read waits for a connection to its replica.
+constexpr Micros kWaitForReplicaPool = 250ms;
 
 void send_notice(Client& client, const std::string& text) {
   std::string notice;
@@ -53,6 +56,8 @@ void Maintenance::tick() {
   tick_clients();
   use<CancelRequests>().tick();
   use<Orphans>().tick();
+  use<Observers>().tick();
+  use<ReadPositions>().tick();
   if (now() - swept_at_ > 10'000'000) {
     swept_at_ = now();
     use<Registry>().sweep();
@@ -92,9 +97,12 @@ void Maintenance::close_overdue(ClientQueue& queue, TimePoint from, Micros limit
 }
 
 void Maintenance::tick_queues(Pool& pool) {
-  const Micros wait_limit = pool.user_settings != nullptr && pool.user_settings->query_wait_timeout
-                                ? *pool.user_settings->query_wait_timeout
-                                : pool.database->query_wait_timeout.value_or(settings_.query_wait_timeout);
+  if (is_member_pool(pool)) {
+    while (!pool.waiting.empty() && (pool.assigned.empty() || pool.failure) && over(pool.waiting.front().request_at, now(), kWaitForReplicaPool))
+      retry_on_primary(pool.waiting.front());
+    while (!pool.waiting.empty() && !may_assign(pool)) retry_on_primary(pool.waiting.front());
+  }
+  const Micros wait_limit = wait_timeout_of(pool);
   const bool moves = pool.database->route != Route::fixed && held(pool);
   const RouteState& state = route(pool.database->route);
   const std::string why = !moves ? "" : state.why.empty() ? "the cluster status is out of date" : state.why;

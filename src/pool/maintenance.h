@@ -10,10 +10,11 @@
 #include "pool/servers/connection_slots.h"
 #include "pool/servers/connector.h"
 #include "pool/servers/orphans.h"
+#include "pool/servers/read_positions.h"
 
 namespace pgdba::pool {
 
-class Maintenance : Component<CancelRequests, ConnectFailures, ConnectionSlots, Connector, Orphans, Registry> {
+class Maintenance : Component<CancelRequests, ConnectFailures, ConnectionSlots, Connector, Observers, Orphans, ReadPositions, Registry> {
  public:
   using Component::Component;
   void tick();

@@ -107,7 +107,8 @@ LONG_SIMULATIONS = [
      search(200, "with older copies", "--focus h6"), search(200, "with an older majority", "--focus r8")],
     [search(1500, "with a remote site", "--focus standby"), search(700, "with a remote site and poolers", "--focus standby --poolers"),
      search(1500, "with failsafe mode", "--focus failsafe"), search(700, "with Patroni members", "--focus patroni"),
-     search(3000, "with transaction recovery", "--focus recovery"), search(700, "with a logical consumer", "--focus logical")],
+     search(3000, "with transaction recovery", "--focus recovery"), search(700, "with a logical consumer", "--focus logical"),
+     search(500, "with readers of replicas", "--focus reads")],
 ]
 # The prefixes of the names in bench/limits/, and what their tests need besides the program.
 LONG_LIMITS: list[tuple[str, list[Command]]] = [

@@ -117,6 +117,7 @@ Result<ClusterFile> read_cluster_file(const std::string& root) {
   out.etcd_program = json->text("etcd_program");
   out.secure_etcd = json->boolean("secure_etcd");
   out.retry_transactions = json->boolean("retry_transactions");
+  out.current_reads = json->boolean("current_reads");
   out.token = json->text("etcd_token");
   out.socket_root = json->text("socket_root");
   out.created = parse_utc(json->text("created")).value_or(WallTime{});
@@ -163,6 +164,7 @@ Result<void> write_cluster_file(const ClusterFile& cluster) {
   json.set("etcd_token", cluster.token).set("socket_root", cluster.socket_root);
   if (cluster.secure_etcd) json.set("secure_etcd", true);
   if (cluster.retry_transactions) json.set("retry_transactions", true);
+  if (cluster.current_reads) json.set("current_reads", true);
   if (cluster.compose) {
     wire::JsonValue compose;
     compose.set("folder", cluster.compose->folder).set("project", cluster.compose->project);

@@ -74,6 +74,7 @@ struct ClusterFile {
   std::optional<Monitoring> monitoring;
   bool secure_etcd = false;  // etcd's client ports require a certificate
   bool retry_transactions = false;  // the default of transaction_recovery, fixed when the cluster is created
+  bool current_reads = false;  // NAME_ro has max_staleness=auto; also fixed then
   bool operator==(const ClusterFile&) const = default;
 
   // The places, all below root.

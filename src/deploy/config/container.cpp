@@ -70,6 +70,7 @@ PoolerIniConfig container_pooler_config(ContainerEnvironment& env) {
   config.superuser_lookup = env.text("AUTH_USER") == "postgres";
   config.failover_hold_timeout = env.text("FAILOVER_HOLD_TIMEOUT");
   if (const char* mode = std::getenv("TRANSACTION_RECOVERY")) config.transaction_recovery = mode;
+  if (const char* staleness = std::getenv("MAX_STALENESS")) config.max_staleness = staleness;
   return config;
 }
 

@@ -118,17 +118,15 @@ std::string generate_pooler_ini(const CommonConfig& common, const PoolerIniConfi
   };
   if (!config.include.empty()) out += fmt::format(" Put your changes in {}.", config.include);
   out += R"(
-; PgBouncer settings. "role", "max_lag" and settings that begin with "cluster" or "failover" are pgdba extensions.
+; PgBouncer settings. "role", "max_lag", "max_staleness" and settings that begin with "cluster" or "failover" are pgdba extensions.
 [databases]
 ; Routes every database to the current primary. Transactions wait while there is no primary.
 * = role=primary
-; NAME_ro routes to database NAME on a replica within max_lag, or on the primary if there is no such replica.
+; NAME_ro routes to database NAME on a replica within max_lag and max_staleness, or on the primary if there is none.
 ; A database whose real name ends in _ro matches the entry above.
-*_ro = role=replica max_lag=16MB
-
-[pgbouncer]
-unix_socket_dir =
-)";
+*_ro = role=replica max_lag=16MB)";
+  if (!config.max_staleness.empty()) out += " max_staleness=" + config.max_staleness;
+  out += "\n\n[pgbouncer]\nunix_socket_dir =\n";
   set("listen_addr", config.listen_addr);
   set("listen_port", config.listen_port);
   set("http_listen", config.http_listen);

@@ -64,6 +64,7 @@ struct PoolerIniConfig {
   bool superuser_lookup = false;  // for Patroni clusters, which lack the pooler's role and lookup function
   std::string cluster_agents;     // replaces etcd
   std::string transaction_recovery;
+  std::string max_staleness;  // of NAME_ro
 };
 
 std::string generate_patroni_yaml(const CommonConfig& common, const PatroniConfig& config);

@@ -19,6 +19,7 @@ std::string pooler_ini_text(const ClusterFile& cluster) {
   config.auth_seed_file = cluster.pooler_folder() + "/salt.seed";
   config.include = fmt::format("{}/{}", cluster.pooler_folder(), kOwnIni);
   if (cluster.retry_transactions) config.transaction_recovery = "retry";
+  if (cluster.current_reads) config.max_staleness = "auto";
   return generate_pooler_ini(common_config(cluster), config);
 }
 

@@ -36,6 +36,7 @@ Outcome<ClusterFile> plan_new(const Context& context, const UpOptions& options, 
   plan.pg_major = programs->major;
   plan.etcd_program = *etcd;
   plan.retry_transactions = true;
+  plan.current_reads = true;
   plan.secure_etcd = true;
   for (auto& member : plan.etcd) member.peer_tls = true;
   plan.profile = parse_profile(options.profile).value_or(Profile::fast);

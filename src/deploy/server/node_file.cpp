@@ -78,6 +78,7 @@ std::string format_node_file(const NodeFile& node) {
   if (!node.poolers.empty()) out.set("poolers", json_of(node.poolers));
   if (!node.data_dir.empty()) out.set("data_dir", node.data_dir);
   if (node.retry_transactions) out.set("retry_transactions", true);
+  if (node.current_reads) out.set("current_reads", true);
   return wire::format_json_value(out) + "\n";
 }
 
@@ -99,6 +100,7 @@ Result<NodeFile> parse_node_file(std::string_view text, const std::string& path)
   out.etcd_program = value->text("etcd_program");
   out.data_dir = value->text("data_dir");
   out.retry_transactions = value->boolean("retry_transactions");
+  out.current_reads = value->boolean("current_reads");
   if (out.cluster.empty() || out.self.name.empty() || out.self.address.empty())
     return fail(Errc::invalid, path + " is missing the cluster name, server name or address");
   return out;

@@ -93,6 +93,12 @@ void Catalog::add(Definitions definitions) {
   definitions_.merge(definitions);
 }
 
+void Catalog::request(Reference reference) {
+  constexpr size_t kMostRequested = 500;
+  if (requested_.size() < kMostRequested && !std::ranges::contains(requested_, reference))
+    requested_.push_back(std::move(reference));
+}
+
 const SummaryRef* Catalog::summary_of(const Reference& reference) {
   const VersionKey key = summary_key(reference);
   if (const auto found = summaries_.find(key); found != summaries_.end()) return &found->second;

@@ -9,6 +9,7 @@
 #include <limits>
 #include <memory>
 #include <optional>
+#include <utility>
 
 #include "pool/catalog/definitions.h"
 
@@ -85,6 +86,10 @@ class Catalog {
   // Without knows_code(), session checks share these definitions, which belong to no versions.
   std::shared_ptr<Definitions> interim_definitions(int64_t now);
 
+  // The next refresh reads the definitions that these names reach.
+  void request(Reference reference);
+  References take_requested() { return std::exchange(requested_, {}); }
+
   // Null: some definitions are missing.
   const SummaryRef* summary_of(const Reference& reference);
   [[nodiscard]] Reach reach(const References& references) const {
@@ -126,6 +131,7 @@ class Catalog {
   int64_t unchanged_since_ = 0;  // for keys that are not in changed_at_
   std::unordered_map<VersionKey, int64_t> changed_at_;
   Definitions definitions_;
+  References requested_;
   std::unordered_map<VersionKey, SummaryRef> summaries_;
 };
 

@@ -46,9 +46,11 @@ SELECT c.relname n,w,x,i,a,b,p,r,y FROM pg_class c JOIN(
  )d ON t=c.oid AND k WHERE c.oid>=16384 AND relpersistence<>'t' AND(w OR relkind<>'m' OR y<>0)
 UNION ALL SELECT relname,relkind<>'f','0',oid,NULL,NULL,0,0,0 FROM pg_class
  WHERE oid>=16384 AND relpersistence<>'t' AND relkind IN('r','p','v','f','c')
+UNION ALL SELECT relname,false,'1',oid,NULL,NULL,0,0,0 FROM pg_class
+ WHERE oid>=16384 AND relpersistence<>'t' AND relkind IN('r','p','S')AND(relpersistence='u' OR relkind='S')
 UNION ALL SELECT typname,NULL,xmin,oid,NULL,NULL,0,0,0 FROM pg_type t
  WHERE typrelid>=16384 AND typnamespace NOT IN(SELECT oid FROM pg_namespace WHERE starts_with(nspname,'pg_temp_'))
-UNION ALL SELECT c.relname,h.relkind='r' AND NOT h.relhassubclass,e.xmin,inhrelid,NULL,NULL,0,inhrelid,0 FROM pg_inherits e
+UNION ALL SELECT c.relname,h.relkind='r' AND NOT h.relhassubclass AND h.relpersistence='p',e.xmin,inhrelid,NULL,NULL,0,inhrelid,0 FROM pg_inherits e
  JOIN pg_class c ON c.oid=inhparent JOIN pg_class h ON h.oid=inhrelid AND h.relkind IN('r','p','f') AND h.relpersistence<>'t'
 UNION ALL SELECT relname,true,t.xmin,partrelid,partexprs,NULL,0,0,0 FROM pg_partitioned_table t JOIN pg_inherits ON inhparent=partrelid
  JOIN pg_class c ON c.oid=inhrelid WHERE partexprs IS NOT NULL
@@ -94,6 +96,8 @@ FROM v WHERE(SELECT t IS DISTINCT FROM {known} FROM s)GROUP BY n,w)sql";
 //   language; c: a compiled function, with its volatility and its extension.
 //   d: it is a view of pg_settings;  u: it reads a setting or the role;  z: a function's SET clause has this setting;
 //   k, a: a constant as decimal bytes, or the arguments of a trigger, which may name a custom parameter.
+//   v: it calls this built-in function, which is not immutable;  l: it is an unlogged table or a sequence, or it reads a
+//   catalog or the clock, or locks rows.
 // 2618 and 3256 are pg_rewrite and pg_policy. PostGIS's casts, and its functions that are not volatile, count as
 // compiled. An "internal" function that shares its code with a built-in one that is not volatile counts as part of
 // PostgreSQL.
@@ -134,6 +138,10 @@ SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),w,k,encode(convert_to(t,'SQL_ASCI
   WHERE relname=ANY({names})AND tgnargs>0
  UNION ALL SELECT proname,NULL,'z',split_part(s,'=',1)FROM f,unnest(proconfig)s WHERE NOT c
  {external}
+ UNION ALL SELECT n,w,'v',(SELECT proname::text FROM pg_proc WHERE oid=i AND provolatile<>'i')FROM e WHERE k='p' AND i<16384
+ UNION ALL SELECT n,w,'l','' FROM e WHERE k='r' AND i BETWEEN 1 AND 16383
+ UNION ALL SELECT n,w,'l','' FROM d WHERE concat(a,b)~'SQLVALUEFUNCTION :op [0-8] |:hasForUpdate true'
+ UNION ALL SELECT relname,false,'l','' FROM pg_class WHERE relname=ANY({names})AND(relpersistence='u' OR relkind='S')
  UNION ALL SELECT relname,false,'f','' FROM pg_class WHERE relname=ANY({names})AND relkind='f'
  UNION ALL SELECT proname,u,'b','' FROM f WHERE oid<16384 AND(provolatile='v' OR proname~'_to_xml')
  UNION ALL SELECT proname,u,CASE WHEN proconfig::text~'standard_conforming_strings' THEN 'o' ELSE CASE(SELECT lanname FROM
@@ -323,6 +331,8 @@ void CatalogQuery::read_definition(const std::string& name, std::optional<Use> u
       if (use != Use::write) source.references.push_back({text});
       if (use) definition.write.references.push_back({text, Use::write});
       return;
+    case 'v': source.behavior.depends_on_server |= depends_on_server(text, true); return;
+    case 'l': source.behavior.depends_on_server = true; return;
     case 'd': source.behavior.dynamic = true; return;
     case 'u': source.behavior.reads_session = true; return;
     case 'z': source.behavior.kinds |= parser_kinds(lower(text)); return;

@@ -150,11 +150,13 @@ bool CatalogReader::takes_result() {
     schedule.stamp = query.stamp.value_or(0);
     if (!query.only_stamp() && !query.unchanged()) catalog.replace_versions(std::move(query.versions), now());
     confirm(reading);
-    if (!surveys() || !catalog.needs_survey()) return false;
+    reading.wanted = catalog.take_requested();
+    reading.surveys = surveys() && catalog.needs_survey();
+    if (!reading.surveys) return !reading.wanted.empty() && read_missing();
     send(CatalogQuery::for_survey(server_.traits));
     return true;
   }
-  if (reading.refreshes && reading.roots.empty()) {
+  if (reading.surveys && reading.roots.empty()) {
     reading.roots = std::move(query.definitions);
     for (const auto& [name, root] : reading.roots)
       reading.wanted.insert(reading.wanted.end(), root.read.references.begin(), root.read.references.end());
@@ -164,7 +166,7 @@ bool CatalogReader::takes_result() {
     catalog.add(std::move(query.definitions));
   }
   if (read_missing()) return true;
-  if (reading.refreshes) {
+  if (reading.surveys) {
     catalog.replace_survey(survey_of(reading));
     confirm(reading);
   }

@@ -60,6 +60,7 @@ struct CatalogReading {
   References wanted;
   std::shared_ptr<Definitions> interim;  // null: the definitions are those of the catalog
   Definitions roots;                     // of the survey
+  bool surveys = false;
   int queries = 0;
   CatalogQuery query;
   uint64_t generation = 0;  // of the catalog when that was sent

@@ -36,6 +36,11 @@ struct ServerTraits {
   bool has_sql_function_bodies = true;
 };
 
+// The values of a role and database that decide where its reads run. Empty: there is none.
+struct ReadDefaults {
+  std::string route_reads, max_staleness, synchronous_commit, isolation;
+};
+
 // The state in which a server connection began.
 struct SessionStart {
   std::string fingerprint;
@@ -48,6 +53,7 @@ struct SessionStart {
   std::vector<Setting> parser;  // the settings of kParserSettings
   // Empty: there is no default.
   std::string transaction_recovery, restore_listen, client_connection_check_interval;
+  ReadDefaults reads;
 };
 
 // What may still be said when a server's connection ends.

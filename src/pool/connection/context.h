@@ -49,9 +49,11 @@ struct Context {
   Batch answers{};  // responses that the pooler generates
   TimePoint now = 0;
   std::array<RouteState, 4> routes{};  // by Route
+  TimePoint wake_at = 0;               // a round is due by then, even without an event; 0: none is
   bool paused = false;                 // all databases
   std::set<std::string, std::less<>> paused_databases{}, disabled_databases{};
 
+  void wake_by(TimePoint time) { wake_at = wake_at == 0 || time < wake_at ? time : wake_at; }
   [[nodiscard]] const RouteState& route(Route which) const { return routes[static_cast<size_t>(which)]; }
   // An empty name stands for the pause of all databases, which is separate from that of each one.
   [[nodiscard]] bool is_paused(std::string_view database) const {

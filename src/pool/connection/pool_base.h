@@ -69,11 +69,16 @@ inline bool is_postgresql(const PoolBase& pool) {
   return (pool.share != nullptr ? pool.share->other_server.load() : pool.access.other_server) == 0;
 }
 // The route is closed, or its state has expired.
-inline bool held(const PoolBase& pool) {
-  const Context& context = *pool.context;
-  const RouteState& state = context.route(pool.database->route);
+inline bool is_held(const RouteState& state, const Context& context) {
   return !state.open ||
          (state.fresh_until != 0 && context.now >= state.fresh_until && context.settings.rules.fresh_view_only);
+}
+inline bool held(const PoolBase& pool) {
+  return is_held(pool.context->route(pool.database->route), *pool.context);
+}
+// It serves routed reads on one replica.
+inline bool is_member_pool(const PoolBase& pool) {
+  return !pool.database->member.empty();
 }
 inline bool may_assign(const PoolBase& pool) {
   return !pool.paused && !pool.context->paused && !held(pool);

@@ -27,6 +27,9 @@ struct Rules {
   bool proven_read = true;        // a commit without an ID is resolved only if the catalogs show that nothing can have written
   bool identical_results = true;  // a replayed transaction continues only if its results are the same
   bool replicated_changes = true;  // a logical consumer receives only changes that the synchronous standbys have
+  bool sample_after_arrival = true;  // a read with max_staleness = 0 uses only a sample that was requested after it arrived
+  bool sample_in_term = true;        // a sample counts only in its term, and while servers of the leader can be assigned
+  bool replica_on_timeline = true;   // a replica's position counts only on the sample's timeline
 };
 
 struct RuleName {

@@ -102,7 +102,13 @@ struct Database {
   std::optional<Micros> server_lifetime, query_wait_timeout;
   std::string connect_query;
   std::vector<std::pair<std::string, std::string>> startup;  // client_encoding and the like, for servers
+  std::optional<Micros> max_staleness;  // nothing: reads are not bounded
+  bool reads_without_primary = false;   // after failover_hold_timeout, although max_staleness is 0
+  bool primary_fallback = true;
+  std::string home, member;  // for routed reads: it is the copy of that entry for this replica
   bool automatic = false;                                    // made by "*"
+
+  [[nodiscard]] const std::string& entry() const { return home.empty() ? name : home; }
 };
 
 struct User {

@@ -246,6 +246,7 @@ LoginChecks::Next LoginChecks::probe_answered(Server& server, const LoginQuery& 
 }
 
 void LoginChecks::retire_outdated(Pool& pool, const std::string& fingerprint) {
+  pool.reads.outdated = !pool.reads.fingerprint.empty() && pool.reads.fingerprint != fingerprint;
   std::vector<Server*> outdated;
   for (ServerList* list : {&pool.idle, &pool.assigned, &pool.busy}) {
     for (Server& server : *list) {

@@ -48,6 +48,12 @@ int reserve_size(const Pool& pool) {
   return pool.context->settings.reserve_pool_size;
 }
 
+Micros wait_timeout_of(const Pool& pool) {
+  if (pool.user_settings != nullptr && pool.user_settings->query_wait_timeout)
+    return *pool.user_settings->query_wait_timeout;
+  return pool.database->query_wait_timeout.value_or(pool.context->settings.query_wait_timeout);
+}
+
 void publish_change(Pool& pool) {
   constexpr TimePoint kOldestStep = 1000;  // the precision of the published time
   PoolShare::Side& side = pool.share->sides[pool.context->worker];

@@ -6,6 +6,8 @@
 
 #include "pool/pools/cancel_overlap.h"
 #include "pool/pools/login_query.h"
+#include "pool/pools/observer.h"
+#include "pool/pools/read_state.h"
 #include "pool/pools/reservation.h"
 #include "pool/pools/withheld_changes.h"
 #include "pool/recovery/commit_guard.h"
@@ -39,8 +41,9 @@ struct Reader {
   enum class Step : uint8_t { none, measure, compare };  // of a move: the primary's position, then the replica's
   std::string member;  // has all that it has read; empty: it has read nothing
   std::string wanted;  // for its next transaction; empty: any
+  std::string chosen;  // by ReadGate; empty: it has no preference
   Step step = Step::none;
-  int64_t position = 0;
+  Lsn position;
   TimePoint asked_at = 0, next_move = 0;
 };
 
@@ -54,6 +57,8 @@ struct Readers {
   ReadMembers members;
   bool known = false;  // `members` is current
   size_t next = 0;
+  TimePoint uses_leader_until = 0;  // in place of a replica that is behind
+  std::map<std::string, Pool*, std::less<>> pools;  // of Route::primary: those of the replicas, as far as they have been looked up
   std::map<std::string, TimePoint> failed_at;  // of the last attempt to connect, by member
 };
 
@@ -87,6 +92,7 @@ struct Client : Frontend {
   Session session;
   ClientNames statements;
   RecoveryState recovery;
+  ClientRead read;
   std::unique_ptr<Reader> reader;
   std::unique_ptr<ClientLogin> login;  // null after the login
   uint64_t last_server = 0;            // its id
@@ -174,6 +180,7 @@ struct Server : Backend {
   Pool* pool = nullptr;
   Client* client = nullptr;
   TimePoint since = 0;            // in this state
+  TimePoint logged_in_at = 0;
   TimePoint idle_since = 0;       // when it was last idle
   TimePoint copied_at = 0;        // data of a COPY last passed, in either direction; query_timeout counts from there
   uint32_t losses = 0;            // its pool's, when it was connected or checked last
@@ -181,7 +188,7 @@ struct Server : Backend {
   bool outdated = false;          // a new session of its role would begin differently
   bool exports_snapshot = false;  // its transaction has called pg_export_snapshot()
   bool replication = false;       // for one client only, with which it ends
-  bool beyond_limits = false;     // opened by CommitConfirmer or StandbyWatch; the ledger does not count it
+  bool beyond_limits = false;     // opened by CommitConfirmer or Observers; the ledger does not count it
   bool being_canceled = false;    // a cancel request for it is on its way: it is not reused
   bool cancel_again = false;      // another one came meanwhile
   CancelOverlap overlap;
@@ -276,11 +283,12 @@ struct Pool : PoolBase {
   int connecting = 0;            // of these, in `arriving`
   int clients = 0;
   int orphans = 0;
-  int observers = 0;  // standby_watch.h
+  int observers = 0;
   Welcome welcome;
   KnownDefaults defaults;
   ConfiguredDateStyle date_style;
   Readers readers;
+  PoolReads reads;
   PoolSessions session;
   PoolCatalog catalog;
   std::optional<Failure> failure;  // of the last attempt to connect, when it failed
@@ -317,6 +325,7 @@ inline void note_loss(Pool& pool) {
 // A cancel request or a signal would hit one of the pooler's queries. The end of a reset is not reported separately.
 inline bool runs_hidden_query(const Server& server) { return server.hidden_queries > (server.session.reset.pending() ? 1 : 0); }
 inline bool is_beside(const Server& one, const Server& other) { return one.pool == other.pool && one.address == other.address; }
+inline bool is_of_leader(const Server& server) { return server.observer ? server.observer->of_leader : server.pool->database->route == Route::primary; }
 // The ID that the console shows. As in PgBouncer, it has 31 bits.
 inline uint64_t shown_id(const Conn& conn) { return conn.id & 0x7fffffff; }
 
@@ -333,6 +342,7 @@ int min_size(const Pool& pool);
 int pool_size(const Pool& pool);  // including the servers of pinned clients
 int max_pinned(const Pool& pool);
 int reserve_size(const Pool& pool);
+Micros wait_timeout_of(const Pool& pool);
 
 // Shows the other workers whether the pool has idle servers or waiting clients (share.h).
 void publish_change(Pool& pool);

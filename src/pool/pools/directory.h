@@ -99,8 +99,12 @@ class Directory {
   virtual std::string next_address(const Pool& /*pool*/, const std::string& /*member*/) { return {}; }
   virtual PoolerDemand pooler_demand() { return {}; }
 
-  // For a pool of Route::replica or Route::any. Nothing preferred: any server will do.
+  // For a pool of Route::replica or Route::any; nothing preferred: any server will do. For Route::primary, the replicas of routed reads.
   virtual ReadMembers read_members(const Pool& /*pool*/) { return {}; }
+  // The copy of `home` that leads to one of those replicas.
+  virtual Database& member_database(Database& home, const std::string& /*member*/) { return home; }
+  // The timeline that a member has reported; 0: none.
+  virtual uint32_t timeline_of(const std::string& /*member*/) { return 0; }
 
   // Whether this member is the leader and has stopped blocking clients (G4). Nothing: it leads, but that is not known.
   virtual std::optional<bool> admits_clients(const std::string& /*member*/) { return false; }

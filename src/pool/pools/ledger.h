@@ -33,6 +33,7 @@ class Ledger {
   virtual std::optional<size_t> worker_of(uint32_t /*pid*/) { return std::nullopt; }
 
   DdlCounters ddl_counters;
+  std::array<MemberLoad, kMostRoutedMembers> member_loads;
   std::atomic<int> orphans{0};  // of all workers (orphans.h)
 
  private:

@@ -23,7 +23,7 @@ bool delays_retry(const Pool& pool) {
 }
 
 bool fails_fast(const Pool& pool) {
-  return pool.failure && pool.failure->from_server && !may_be_failover(pool, *pool.failure) &&
+  return pool.failure && pool.failure->from_server && !is_member_pool(pool) && !may_be_failover(pool, *pool.failure) &&
          pool.failure->sqlstate != "57P03" && pool.failure->sqlstate != "53300" && pool.servers == pool.connecting &&
          pool.context->now - pool.failure->at < pool.context->settings.server_login_retry.count();
 }

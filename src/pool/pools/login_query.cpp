@@ -105,7 +105,10 @@ std::string LoginQuery::start_sql() const {
   // These come last, because they fail without the privilege to call the functions.
   text +=
       "SELECT pg_catalog.current_setting('pgdba.transaction_recovery',true),pg_catalog.current_setting("
-      "'pgdba.restore_listen',true),pg_catalog.current_setting('client_connection_check_interval',true)";
+      "'pgdba.restore_listen',true),pg_catalog.current_setting('client_connection_check_interval',true);"
+      "SELECT pg_catalog.current_setting('pgdba.route_reads',true),"
+      "pg_catalog.current_setting('pgdba.max_staleness',true),pg_catalog.current_setting('synchronous_commit',true),"
+      "pg_catalog.current_setting('default_transaction_isolation',true)";
   return access_ == CatalogAccess::tables ? text.append(kConnections) : text;
 }
 
@@ -123,6 +126,10 @@ void LoginQuery::read_row(std::string_view body) {
   if (row->size() == 2) text_search_config = decode_hex((*row)[1].value_or(""));
   if (row->size() == 3) {
     for (const wire::Value& value : *row) defaults_.emplace_back(value.value_or(""));
+  }
+  if (row->size() == 4) {
+    const auto text = [&](size_t column) { return std::string((*row)[column].value_or("")); };
+    reads_ = {text(0), text(1), text(2), text(3)};
   }
   if (row->size() == connections_columns) {
     for (const wire::Value& value : *row) connections_.push_back(parse_int(value.value_or("")).value_or(0));
@@ -214,6 +221,8 @@ void LoginQuery::read_start(SessionStart& start) const {
   start.fingerprint = fingerprint();
   start.superuser = rows_.front()[role_is_superuser] == "t";
   start.short_timeout = has_short_default_timeout();
+  start.reads = reads_;
+  if (reads_.isolation.empty() && has_default("pgdba.max_staleness")) start.reads.max_staleness = "0";
   if (defaults_.size() == 3) {
     start.transaction_recovery = defaults_[0];
     start.restore_listen = defaults_[1];

@@ -93,6 +93,7 @@ class LoginQuery {
   CatalogAccess access_;
   std::vector<std::vector<std::string>> rows_;
   std::vector<std::string> shown_, defaults_;
+  ReadDefaults reads_;
   std::vector<int64_t> connections_;
 };
 

@@ -17,6 +17,7 @@ void Registry::notify_server_closed() const {
 }
 
 void Registry::remove(const Pool& pool) {
+  for (const auto& each : pools_) each->readers.pools.clear();
   std::erase_if(by_names_, [&](const auto& each) { return each.second == &pool; });
   std::erase_if(pools_, [&](const auto& each) { return each.get() == &pool; });
 }
@@ -55,7 +56,7 @@ Pool& Registry::pool_for(Database& database, const std::string& server_user, con
   if (user != nullptr && user->pool_mode) pool->mode = *user->pool_mode;
   pool->welcome.defaults = parameters_.empty();
   pool->share = ledger_.share(*pool);
-  pool->paused = context_.paused_databases.contains(database.name);
+  pool->paused = context_.paused_databases.contains(database.entry());
   by_names_.emplace(hash, pool.get());
   pools_.push_back(std::move(pool));
   return *pools_.back();

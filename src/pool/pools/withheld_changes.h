@@ -1,11 +1,10 @@
-// Which output of a server is safe for a logical consumer (change_gate.h), and the state of the connections that find
-// this out (standby_watch.h). Offsets count the bytes that the server has sent.
+// Which output of a server is safe for a logical consumer (change_gate.h, standby_watch.h). Offsets count the bytes
+// that the server has sent.
 #pragma once
 
 #include <cstdint>
 #include <deque>
 #include <string>
-#include <vector>
 
 #include "base/lsn.h"
 
@@ -35,15 +34,6 @@ struct WithheldChanges {
   bool streaming = false;
   Lsn keepalive_position;  // of the last one that was relayed
   int64_t keepalive_at = 0;
-};
-
-// Of a server that reads WAL positions for the others of its pool.
-struct Observer {
-  bool ready = false;    // it has logged in, and is in no list of its pool
-  bool running = false;  // a sample
-  int pauses = 0;        // consecutive samples
-  int64_t used_at = 0;   // when the last one began or ended
-  std::vector<std::vector<std::string>> rows;
 };
 
 }  // namespace pgdba::pool

@@ -37,7 +37,7 @@ class CommitGuard : BackendPart {
     if (!client().parameters->own.empty() || (server_.start && !server_.start->transaction_recovery.empty()))
         [[unlikely]]
       mode = session_choice(mode);
-    if (mode == RecoveryMode::off) return recovery() != nullptr ? RecoveryMode::retry : mode;
+    if (mode == RecoveryMode::off) return recovery() != nullptr || client().visits_replica ? RecoveryMode::retry : mode;
     const bool movable = client().rewrite && !client().session_mode && client().tracking != Tracking::off;
     return movable && !client().replication ? mode : RecoveryMode::off;
   }

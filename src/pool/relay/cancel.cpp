@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "pool/login/client_login.h"
+#include "pool/pools/routed_reads.h"
 #include "pool/relay/canceled_commits.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
@@ -124,6 +125,9 @@ void CancelRequests::cancel_waiting(Client& client) {
   client.unlink();
   publish(*client.pool);
   if (client.server == nullptr) client.state = ClientState::idle;
+  return_home(client);
+  client.read.load.reset();
+  client.read.uncovered = client.held.size();
   std::string answer = lost_transaction_error(true);
   wire::append_ready_for_query(answer, 'I');
   client.send(answer);

@@ -3,11 +3,13 @@
 #include <algorithm>
 
 #include "pool/login/client_login.h"
+#include "pool/pools/routed_reads.h"
 
 namespace pgdba::pool {
 
 void Dispatcher::client_input(Client& client, std::string_view bytes) {
   client.input_at = now();
+  client.read.uncovered += bytes.size();
   if (client.recovery && !bytes.empty()) [[unlikely]]
     return use<RecoveryDriver>().input(client, bytes);
   const size_t fresh = bytes.size();
@@ -29,7 +31,10 @@ void Dispatcher::client_input(Client& client, std::string_view bytes) {
   if (takes_input(client, ClientState::idle)) done += idle_input(client, bytes.substr(done));
   if (takes_input(client, ClientState::active) && client.server->internal_query == InternalQuery::none) {
     if (client.server->copying) client.server->copied_at = now();
-    done += use<RequestRelay>().forward(client, bytes.substr(done));
+    std::string_view requests = bytes.substr(done);
+    if (client.visits_replica) [[unlikely]]
+      requests = examined_part(client, requests);
+    if (!requests.empty() || !client.visits_replica) done += use<RequestRelay>().forward(client, requests);
   }
   keep_rest(client, joined, bytes, done);
 }
@@ -81,7 +86,7 @@ size_t Dispatcher::idle_input(Client& client, std::string_view in) {
       continue;
     }
     if (size > have && size <= kCollect) return done;
-    use<Assignment>().request_server(client, in.substr(done));
+    if (!use<ReadGate>().takes(client, in.substr(done))) use<Assignment>().request_server(client, in.substr(done));
     return done;
   }
   return done;
@@ -141,7 +146,7 @@ void Dispatcher::server_input(Server& server, std::string_view bytes) {
     if (done < bytes.size() && server.hidden_queries == 0)
       done += relay_responses(server, {bytes.data() + done, bytes.size() - done});
   } else if (server.observer && server.observer->ready) {
-    done = use<StandbyWatch>().responses(server, bytes);
+    done = use<Observers>().responses(server, bytes);
   } else {
     done = use<InternalQueries>().idle_responses(server, bytes);
   }

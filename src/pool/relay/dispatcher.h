@@ -13,6 +13,7 @@
 #include "pool/relay/response_relay.h"
 #include "pool/servers/assignment.h"
 #include "pool/servers/orphans.h"
+#include "pool/servers/read_gate.h"
 #include "pool/servers/recovery_driver.h"
 #include "pool/servers/server_login.h"
 
@@ -20,7 +21,7 @@ namespace pgdba::pool {
 
 class Dispatcher : Component<Assignment, CancelRequests, CanceledCommits, ChangeGate, ClientAuthenticator,
                              HiddenQueries, InternalQueries, Orphans, RecoveryDriver, RequestRelay, ResponseRelay,
-                             ServerAuthenticator, StandbyWatch> {
+                             ServerAuthenticator, Observers, ReadGate> {
  public:
   using Component::Component;
   void client_input(Client& client, std::string_view bytes);

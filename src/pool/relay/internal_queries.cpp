@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "pool/pools/pins.h"
+#include "pool/pools/routed_reads.h"
 #include "wire/pg_build.h"
 #include "wire/pg_parse.h"
 
@@ -95,6 +96,10 @@ void InternalQueries::session_checked(Server& server) {
     count_pins(*client, *pins);
     return tracker.check(trace::signaled, server.guard.active());
   }
+  if (*pins != 0 && client->visits_replica) {
+    return client->close({.sqlstate = "08006",
+                          .text = "a function that has just been changed left session state on a replica: connect again"});
+  }
   if (*pins != 0) return pin(*client, *pins);
   count_pins(*client, 0);
   use<Assignment>().release(server);
@@ -120,6 +125,9 @@ void InternalQueries::failed(Server& server, std::string_view error_body) {
   if (server.client != nullptr && (timed_out || server.is_caused_by_earlier_client(said))) {
     server.close_later(why);
     use<Assignment>().requeue(*server.client);
+  } else if (Client* visitor = server.client; visitor != nullptr && visitor->visits_replica) {
+    server.detach();
+    retry_on_primary(*visitor);
   } else if (Client* client = server.client; client != nullptr) {
     server.detach();
     const std::string text = "invalid server parameter" + said;

@@ -51,6 +51,23 @@ bool refuses_statement(Client& client, const Traces& traces) { return client.ser
   if (cursor.whole() ? names_change_function(cursor.seen()) : client.change_functions.scan(cursor.seen())) client.reads_changes = true;
 }
 
+// The next request arrived after the client's last read was admitted, and can begin a transaction.
+bool is_later_batch(const Client& client, const MessageCursor& cursor) {
+  const Server& server = *client.server;
+  return cursor.have() != 0 && cursor.have() <= client.read.uncovered && client.pass == 0 && !server.copying && !server.requests.unsynced() &&
+         std::string_view("QPBF").contains(*cursor.at);
+}
+
+bool begins_later_transaction(const Client& client, const MessageCursor& cursor) {
+  return client.server->transaction.status() == 'I' && !client.replication && is_later_batch(client, cursor);
+}
+
+// The outstanding requests may end their transaction.
+bool needs_new_sample(const Client& client, const MessageCursor& cursor) {
+  const ClientRead& read = client.read;
+  return read.bounded && client.context->now - read.since >= read.staleness.count() && is_later_batch(client, cursor);
+}
+
 // True: the current request waits for all earlier ones.
 bool waits_for_responses(Server& server) {
   server.hold_until_answered();
@@ -65,6 +82,7 @@ bool waits_for_responses(Server& server) {
   server.transaction.requests_begin(server.requests.unsynced());
   if (server.guard.requests_begin()) [[unlikely]] return true;
   if ((client.session_mode || client.session.pins() != 0) && starts_here && use<Routing>().session_waits(client, {cursor.at, cursor.have()})) return false;
+  if (client.reader && (client.is_linked() || (begins_later_transaction(client, cursor) && use<ReadGate>().session_waits(client)))) [[unlikely]] return false;
   client.request_at = now();
   if (server.transaction.status() == 'I') client.transaction_at = now();
   ServerSession& session = server.session;
@@ -224,6 +242,11 @@ size_t RequestRelay::forward(Client& client, std::string_view in) {
     cursor.size = size_t{length} + 1;
     if (server.session.reset.holds_input() && *cursor.at != wire::frontend::terminate) [[unlikely]] {
       client.want_input(false);
+      break;
+    }
+    if (client.reader && !server.requests.empty() && needs_new_sample(client, cursor)) [[unlikely]] {
+      server.hold_until_answered();
+      server.stall();
       break;
     }
     const Step step = take_request(client, cursor);

@@ -6,12 +6,13 @@
 
 #include "pool/relay/backend_signals.h"
 #include "pool/servers/connector.h"
+#include "pool/servers/read_gate.h"
 #include "pool/servers/replica_reads.h"
 #include "pool/servers/routing.h"
 
 namespace pgdba::pool {
 
-class RequestRelay : Component<BackendSignals, Connector, ReplicaReads, Routing> {
+class RequestRelay : Component<BackendSignals, Connector, ReadGate, ReplicaReads, Routing> {
  public:
   using Component::Component;
   // Returns how much of `in` has been consumed. The rest begins with a message that is incomplete or has to wait.

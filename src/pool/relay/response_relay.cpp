@@ -75,6 +75,7 @@ ResponseRelay::Response ResponseRelay::abandon_block(Server& server, MessageCurs
     server.cancel_again = false;
     if (server.reads_changes && server.transaction.status() == 'I') [[unlikely]] server.end_reading_changes();
   }
+  if (client.read.load && server.transaction.status() == 'I') client.read.load.reset();
   if (server.transaction.status() != 'I') {
     client.input_at = now();  // from now on it is idle in its transaction
     return Response::shown;

@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "pool/pools/login_failures.h"
+#include "pool/pools/routed_reads.h"
 #include "pool/servers/connection_slots.h"
-#include "pool/servers/standby_watch.h"
 
 namespace pgdba::pool {
 
@@ -19,11 +19,11 @@ void Assignment::request_server(Client& client, std::string_view input) {
     if (turn == ServerPicker::Turn::after_queue) serve_queue(pool);
     first = turn == ServerPicker::Turn::after_queue ? ServerPicker::last_server(client) != nullptr : turn == ServerPicker::Turn::first;
   }
-  if (is_for_readers(pool)) {
+  if (is_for_readers(pool) && !client.visits_replica) {
     use<ReplicaReads>().route(client);
     first = true;  // no waiting client wants an idle server
   }
-  if ((pool.waiting.empty() || first) && assign(pool, client)) return;
+  if ((pool.waiting.empty() || first) && assign(pool, client) != Assigned::no) return;
   if (pool.failure) forget_outdated_failure(pool, directory_);
   if (pool.failure && fails_fast(pool)) return fail_fast(client);
   client.state = ClientState::waiting;
@@ -65,12 +65,24 @@ void Assignment::refused(Pool& pool) {
   use<LoginChecks>().serve_logins(pool);
 }
 
-// False: there is no idle server, or the client waits while one is checked.
-bool Assignment::assign(Pool& pool, Client& client) {
-  if (!may_assign(pool)) return false;
+void Assignment::end_wait(Client& client) {
+  ReadCounters& counters = home_of(client).reads.counters;
+  ++counters.waits;
+  counters.wait_us += static_cast<uint64_t>(now() - client.request_at);
+  client.unlink();
+  if (client.server == nullptr) {
+    client.state = ClientState::idle;
+    request_server(client, client.held);
+  }
+  if (client.server != nullptr && client.server->internal_query == InternalQuery::none) client.resume();
+}
+
+// Assigned::no: there is no idle server, or the client waits while one is checked.
+Assignment::Assigned Assignment::assign(Pool& pool, Client& client) {
+  if (!may_assign(pool)) return Assigned::no;
   while (!pool.idle.empty()) {
     Server* chosen = use<ServerPicker>().pick(pool, client);
-    if (chosen == nullptr) return false;
+    if (chosen == nullptr) return Assigned::no;
     Server& server = *chosen;
     if (server.close_when_free) {
       server.close(server.close_reason);
@@ -84,17 +96,25 @@ bool Assignment::assign(Pool& pool, Client& client) {
     if (settings_.server_check_query && now() - server.since > settings_.server_check_delay.count()) {
       server.start_query(InternalQuery::check, *settings_.server_check_query);
       // It serves the queue when it has answered. Without round robin, the others have been idle even longer.
-      if (!settings_.server_round_robin) return false;
+      if (!settings_.server_round_robin) return Assigned::no;
       continue;
     }
     if (server.term < route(pool.database->route).term && settings_.rules.newest_term_only) {
       server.close("the primary has moved");
       continue;
     }
+    const bool measures = client.reader && client.reader->step != Reader::Step::none;
+    if (client.read.bounded && !measures && !use<ReadPositions>().admits(server, client)) {
+      client.read.behind_since = 0;
+      client.read.candidate = server.member;
+      use<ReadPositions>().wait(client);
+      context_.wake_by(now());
+      return Assigned::returned_to_gate;
+    }
     link(server, client);
-    return true;
+    return Assigned::yes;
   }
-  return false;
+  return Assigned::no;
 }
 
 void Assignment::link(Server& server, Client& client) {
@@ -115,7 +135,7 @@ void Assignment::link(Server& server, Client& client) {
   server.move_to(ServerState::active);
   ++pool.stats.assignments;
   pool.stats.wait_us += static_cast<uint64_t>(now() - client.request_at);
-  if (client.greeting.version != pool.welcome.version) [[unlikely]] use<Admission>().report_changes(client);
+  if (client.greeting.version != pool.welcome.version && !client.visits_replica) [[unlikely]] use<Admission>().report_changes(client);
   if (client.role.contradicts(server.role)) [[unlikely]]
     return client.close({.sqlstate = "28000", .text = "the role of this session has been dropped: connect again"});
   if (client.recovery && client.recovery->progress.phase == Recovery::Phase::inquiry) [[unlikely]]
@@ -123,6 +143,7 @@ void Assignment::link(Server& server, Client& client) {
   server.catalog.current();
   if (server.guard.needs_baseline() && server.catalog.reads_baseline()) return;
   if (client.reader && use<ReplicaReads>().checks_position(server)) return;
+  if (client.reader || client.visits_replica) count_read(home_of(client), server.member);
   if (session.reset.needs_query()) [[unlikely]] {
     if (session.reset.changes_constants()) server.statements.invalidate();
     return session.reset.send_query();
@@ -152,6 +173,7 @@ void Assignment::requeue(Client& client) {
   Server& server = *client.server;
   Pool& pool = *server.pool;
   take_from_client(server);
+  if (is_member_pool(pool) && !client.closing()) visit(client, pool);
   client.state = ClientState::waiting;
   client.want_input(false);
   if (!client.closing()) pool.waiting.push_front(client);
@@ -180,6 +202,10 @@ void Assignment::take_from_client(Server& server) {
   if (server.session.resets.has_portals()) [[unlikely]] server.session.resets.forget_portals();
   client->want_input(true);
   server.want_input(true);
+  if (client->visits_replica) [[unlikely]] {
+    return_home(*client);
+    if (!client->held.empty()) client->resume();
+  }
 }
 
 void Assignment::release(Server& server) {
@@ -217,7 +243,6 @@ void Assignment::recycle(Server& server) {
 void Assignment::make_idle(Server& server) {
   Pool& pool = *server.pool;
   if (server.closing()) return;
-  if (server.observer) [[unlikely]] return StandbyWatch::logged_in(server);
   if (!use<CommitConfirmer>().idle() && use<CommitConfirmer>().takes(server)) [[unlikely]] return;
   server.move_to(ServerState::idle);
   if (pool.catalog.polls && polls_catalog(server)) return;
@@ -233,7 +258,9 @@ void Assignment::make_idle(Server& server) {
 void Assignment::serve_queue(Pool& pool) {
   for (auto next = pool.waiting.begin(); next != pool.waiting.end();) {
     Client& client = *next++;
-    if (!assign(pool, client)) {
+    const Assigned assigned = assign(pool, client);
+    if (assigned == Assigned::returned_to_gate) continue;
+    if (assigned == Assigned::no) {
       // A reader whose member has busy servers lets those behind it use the idle servers of other members.
       if (client.reader && !pool.idle.empty() && may_assign(pool) && ServerPicker::has_server_of(pool, client) && client.is_linked()) {
         next = std::next(pool.waiting.iterator_to(client));

@@ -17,12 +17,13 @@
 
 namespace pgdba::pool {
 
-class Assignment : Component<Admission, CommitConfirmer, Connector, LoginChecks, Preconnector, ReplicaReads,
+class Assignment : Component<Admission, CommitConfirmer, Connector, LoginChecks, Preconnector, ReadPositions, ReplicaReads,
                              ServerPicker, WorkerSharing> {
  public:
   using Component::Component;
   // For a client that has a request and no server: assigns one, or queues the client.
   void request_server(Client& client, std::string_view input);
+  void end_wait(Client& client);  // for a client of ReadGate, with or without a server
   void serve(Pool& pool);  // at the end of an event in which Pool::wake() was called
   // Returns a client to the head of the queue, because its server can no longer be used. None of its requests has been
   // sent.
@@ -44,7 +45,9 @@ class Assignment : Component<Admission, CommitConfirmer, Connector, LoginChecks,
   void serve_queue(Pool& pool);
   void open_servers(Pool& pool, bool may_ask = true);
   bool polls_catalog(Server& server);
-  bool assign(Pool& pool, Client& client);
+  enum class Assigned : uint8_t { no, yes, returned_to_gate };
+
+  Assigned assign(Pool& pool, Client& client);
   void link(Server& server, Client& client);
   void finish_link(Server& server, Client& client);
 };

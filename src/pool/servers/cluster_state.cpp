@@ -9,7 +9,7 @@
 namespace pgdba::pool {
 
 std::span<const RuleName> rule_names() {
-  static constexpr std::array<RuleName, 18> names{{{"newest_term_only", &Rules::newest_term_only},
+  static constexpr std::array<RuleName, 21> names{{{"newest_term_only", &Rules::newest_term_only},
                                                    {"fresh_view_only", &Rules::fresh_view_only},
                                                    {"supported_leader_only", &Rules::supported_leader_only},
                                                    {"hold_in_switchover", &Rules::hold_in_switchover},
@@ -26,7 +26,10 @@ std::span<const RuleName> rule_names() {
                                                    {"replicated_commit", &Rules::replicated_commit},
                                                    {"proven_read", &Rules::proven_read},
                                                    {"identical_results", &Rules::identical_results},
-                                                   {"replicated_changes", &Rules::replicated_changes}}};
+                                                   {"replicated_changes", &Rules::replicated_changes},
+                                                   {"sample_after_arrival", &Rules::sample_after_arrival},
+                                                   {"sample_in_term", &Rules::sample_in_term},
+                                                   {"replica_on_timeline", &Rules::replica_on_timeline}}};
   return names;
 }
 
@@ -137,7 +140,7 @@ std::string starts_of(const std::vector<std::optional<std::string>>& row) {
 std::string verify_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected, const Rules& rules) {
   if (row.size() < 4 || !row[0] || !row[1]) return "the server did not report its role";
   if (expected.system_identifier != 0 && *row[1] != std::to_string(expected.system_identifier)) return "the server belongs to another cluster";
-  if (server.pool->database->route != Route::primary) return {};
+  if (!is_of_leader(server)) return {};
   if (expected.standby && *row[0] != "t" && rules.standby_in_recovery) return "the server is not the standby leader";
   if (!expected.standby && *row[0] != "f") return std::string(kNotYetPrimary);
   if (server.term != expected.number) return "the primary has moved";

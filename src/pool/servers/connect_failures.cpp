@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "pool/pools/login_failures.h"
+#include "pool/pools/routed_reads.h"
 #include "pool/servers/server_login.h"
 
 namespace pgdba::pool {
@@ -54,6 +55,10 @@ void ConnectFailures::login_failed(Server& server, Failure failure) {
   const std::string why = failure.from_server ? server.close_reason : failure.text;
   // In a cluster the cause may be the member rather than the user. The next attempt decides.
   failure.transient = makes_room(server, failure);
+  if (server.observer) return server.close(failure.text);
+  if (is_member_pool(pool) && pool.assigned.empty()) {
+    while (!pool.waiting.empty()) retry_on_primary(pool.waiting.front());
+  }
   const bool refused =
       is_refused_by_rules(server, failure) ||
       (failure.from_server && failure.sqlstate != kStartingUp && !may_be_failover(pool, failure) && !failure.transient);
@@ -68,12 +73,12 @@ void ConnectFailures::login_failed(Server& server, Failure failure) {
         {.sqlstate = failure.sqlstate, .text = text, .log_text = said ? kLoginFailed : std::string_view()});
   }
   pool.failure = failure;
-  if (is_for_readers(pool) && may_be_failover(pool, failure)) use<ReplicaReads>().connect_failed(pool, server.member);
+  if (is_for_readers(pool) && !is_member_pool(pool) && may_be_failover(pool, failure)) use<ReplicaReads>().connect_failed(pool, server.member);
   const TimePoint attempted_at = server.connected_at;
   server.close(why);
   if (of_route) host_.suspect_leader();
   // A refusal of this user or database applies to all waiting clients, unless another server will become free.
-  if (!refused || others_serve(pool)) return;
+  if (!refused || others_serve(pool) || is_member_pool(pool)) return;
   for (ClientQueue* queue : {&pool.waiting, &pool.logins, &pool.replicas}) {
     // The refusal may be outdated for a client that arrived after the attempt began. The next attempt decides, if one
     // is running.

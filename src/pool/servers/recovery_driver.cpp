@@ -1,9 +1,11 @@
 #include "pool/servers/recovery_driver.h"
 
 #include <algorithm>
+#include <array>
 #include <utility>
 
 #include "pool/pools/pins.h"
+#include "pool/pools/routed_reads.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {
@@ -25,6 +27,12 @@ constexpr CloseReason kScriptStopped{.sqlstate = "08006",
 constexpr CloseReason kSessionLost{.sqlstate = "08006",
                                    .text = "server connection lost: the state of this session cannot be restored"};
 
+// A conflict with recovery, a shutdown, or a definition that has changed since the catalog was read.
+bool is_refusal_of_replica(const wire::ErrorFields& fields) {
+  constexpr auto kCodes = std::to_array<std::string_view>({"40001", "40P01", "57P01", "57P04", "25006", "55000", "0A000"});
+  return (fields.severity == "ERROR" || fields.severity == "FATAL") && std::ranges::contains(kCodes, fields.sqlstate);
+}
+
 bool run_has_ended(const Client& client) {
   const Server* server = client.server;
   if (!client.held.empty() || client.state == ClientState::waiting) return false;
@@ -42,6 +50,7 @@ bool continues_normally(const Recovery& recovery) {
 std::optional<LossCause> RecoveryDriver::announced_loss(Server& server, std::string_view body) const {
   const auto fields = wire::parse_error_response(body);
   if (!fields || server.client == nullptr || server.guard.client_mode() == RecoveryMode::off) return {};
+  if (server.client->visits_replica && is_refusal_of_replica(*fields)) return LossCause::superseded;
   if (fields->severity == "PANIC") server.parting.terminated = true;
   if (fields->sqlstate != "57P01" && fields->sqlstate != "57P02") return {};
   if (raised_in(body, "quickdie")) return LossCause::crash;
@@ -128,6 +137,8 @@ void RecoveryDriver::leave_server(Client& client, std::string_view why) {
   client.recovery.set_repetition(false, 0);
   count_pins(client, 0);
   publish(*client.pool);
+  if (client.visits_replica) leave_failed_replica(client);
+  client.read.load.reset();
   if (server != nullptr) server->close(why);
 }
 
@@ -245,6 +256,7 @@ void RecoveryDriver::decide(Client& client) {
   const Recovery::Action action = recovery.next_action();
   if (action == Recovery::Action::inquire) {
     recovery.progress.phase = Phase::inquiry;
+    client.read.bounded = false;
     return use<Assignment>().request_server(client, {});
   }
   if (action == Recovery::Action::disconnect) {

@@ -9,7 +9,7 @@ namespace pgdba::pool {
 
 namespace {
 
-constexpr Micros kAvoidFailedMember = 1s, kNextMove = 1s, kWaitForReplay = 100ms;
+constexpr Micros kAvoidFailedMember = 1s, kNextMove = 1s, kWaitForReplay = 100ms, kKeepLeaderServers = 3s;
 
 // Both positions are in bytes. The primary has none before its promotion is complete.
 constexpr std::string_view kPrimaryPosition =
@@ -18,13 +18,6 @@ constexpr std::string_view kPrimaryPosition =
 constexpr std::string_view kReplicaPosition =
     "SELECT pg_catalog.pg_wal_lsn_diff(pg_catalog.pg_last_wal_replay_lsn(),'0/0')";
 
-// The insert position can be behind the header of a page that has no record yet.
-int64_t without_page_header(int64_t position) {
-  constexpr int64_t kPage = 8192, kHeader = 24, kSmallestSegment = 1 << 20, kLongHeader = 40;
-  if (position % kSmallestSegment == kLongHeader) return position - kLongHeader;
-  return position % kPage == kHeader ? position - kHeader : position;
-}
-
 }  // namespace
 
 bool ReplicaReads::is_usable(const Pool& pool, const std::string& member) const {
@@ -32,35 +25,68 @@ bool ReplicaReads::is_usable(const Pool& pool, const std::string& member) const 
   return failed == pool.readers.failed_at.end() || over(failed->second, now(), kAvoidFailedMember);
 }
 
+const ReadMembers& ReplicaReads::members(Pool& pool) {
+  if (!std::exchange(pool.readers.known, true)) pool.readers.members = directory_.read_members(pool);
+  return pool.readers.members;
+}
+
+bool ReplicaReads::qualifies(Pool& pool, const std::string& member) {
+  return std::ranges::contains(members(pool).tolerated, member) && is_usable(pool, member);
+}
+
+bool ReplicaReads::exports_snapshot(const Pool& pool, const std::string& member) const {
+  return std::ranges::any_of(
+      exports_, [&](const Export& each) { return each.database == pool.database->name && each.member == member; });
+}
+
 // Empty: none of the preferred members accepts connections.
-std::string ReplicaReads::next_member(Pool& pool) const {
-  const std::vector<std::string>& members = pool.readers.members.preferred;
-  for (size_t attempt = 0; attempt < members.size(); ++attempt) {
-    const std::string& member = members[pool.readers.next++ % members.size()];
-    if (is_usable(pool, member)) return member;
+std::string ReplicaReads::next_member(Pool& pool, bool even_behind) {
+  const std::vector<std::string>& preferred = members(pool).preferred;
+  for (size_t attempt = 0; attempt < preferred.size(); ++attempt) {
+    const std::string& member = preferred[pool.readers.next++ % preferred.size()];
+    if (is_usable(pool, member) && (even_behind || !use<ReadPositions>().is_behind(member, pool))) return member;
   }
   return {};
 }
 
+std::string ReplicaReads::first_member(Pool& pool) {
+  const auto exported = std::ranges::find(exports_, pool.database->name, &Export::database);
+  if (exported != exports_.end() && is_usable(pool, exported->member)) return exported->member;
+  const std::string member = next_member(pool, false);
+  return member.empty() ? next_member(pool, true) : member;
+}
+
+bool ReplicaReads::choose_replica(Client& client) {
+  if (!client.reader) client.reader = std::make_unique<Reader>();
+  Reader& reader = *client.reader;
+  reader.chosen = reader.member.empty() ? first_member(*client.pool) : reader.member;
+  return qualifies(*client.pool, reader.chosen);
+}
+
+void ReplicaReads::move_to_leader(Client& client) {
+  client.reader->chosen = members(*client.pool).leader;
+  client.reader->next_move = now() + kNextMove.count();
+}
+
 void ReplicaReads::route(Client& client) {
   Pool& pool = *client.pool;
-  if (!std::exchange(pool.readers.known, true)) pool.readers.members = directory_.read_members(pool);
-  const ReadMembers& members = pool.readers.members;
-  if (client.own || (!client.reader && members.preferred.empty())) return;
+  const std::string& leader = members(pool).leader;
+  if (client.own || (!client.reader && members(pool).preferred.empty())) return;
   if (!client.reader) client.reader = std::make_unique<Reader>();
   Reader& reader = *client.reader;
   reader.step = Reader::Step::none;
-  if (reader.member.empty()) {
-    const auto exported = std::ranges::find(exports_, pool.database->name, &Export::database);
-    const bool imports = exported != exports_.end() && is_usable(pool, exported->member);
-    reader.wanted = imports ? exported->member : next_member(pool);
-    if (reader.wanted.empty()) reader.wanted = members.leader;
+  if (!reader.chosen.empty() && (reader.chosen == leader || qualifies(pool, reader.chosen))) {
+    reader.wanted = reader.chosen;
     return;
   }
-  const bool qualifies = std::ranges::count(members.tolerated, reader.member) != 0 && is_usable(pool, reader.member);
-  reader.wanted = qualifies || members.leader.empty() ? reader.member : members.leader;
-  if (qualifies || members.leader.empty()) return;
-  if (reader.member != members.leader || now() >= reader.next_move) reader.step = Reader::Step::measure;
+  if (reader.member.empty()) {
+    reader.wanted = first_member(pool);
+    if (reader.wanted.empty()) reader.wanted = leader;
+    return;
+  }
+  const bool stays = leader.empty() || qualifies(pool, reader.member);
+  reader.wanted = stays ? reader.member : leader;
+  if (!stays && (reader.member != leader || now() >= reader.next_move)) reader.step = Reader::Step::measure;
 }
 
 void ReplicaReads::reroute(Pool& pool) {
@@ -73,7 +99,7 @@ void ReplicaReads::connect_failed(Pool& pool, const std::string& member) {
 }
 
 std::string ReplicaReads::member_for_new_server(const Pool& pool) {
-  std::string first;
+  std::string first = pool.database->member;
   for (const Client& client : pool.waiting) {
     if (!client.reader) continue;
     if (std::ranges::count(pool.arriving, client.reader->wanted, &Server::member) == 0) return client.reader->wanted;
@@ -100,6 +126,9 @@ bool ReplicaReads::checks_position(Server& server) {
     return true;
   }
   if (reader.member != server.member) reader.member = server.member;
+  reader.chosen.clear();
+  if (server.member == Environment::route(Route::primary).leader)
+    server.pool->readers.uses_leader_until = now() + kKeepLeaderServers.count();
   return false;
 }
 
@@ -121,19 +150,20 @@ bool ReplicaReads::position_answered(Server& server) {
     }
     reader.member = server.member;
     reader.next_move = now() + kNextMove.count();
-    const std::string candidate = position ? next_member(pool) : std::string();
+    const std::string candidate = position ? next_member(pool, false) : std::string();
     const bool moves = !candidate.empty() && candidate != server.member;
-    reader.position = without_page_header(position.value_or(0));
+    reader.position = without_page_header({static_cast<uint64_t>(position.value_or(0))});
     reader.wanted = moves ? candidate : server.member;
     reader.step = moves ? Reader::Step::compare : Reader::Step::none;
     return true;
   }
-  const bool caught_up = position && *position >= reader.position;
+  const bool caught_up = position && static_cast<uint64_t>(*position) >= reader.position.bytes;
   if (!caught_up && position && !over(reader.asked_at, now(), kWaitForReplay)) {
     ask(server, true);
     return false;
   }
   if (caught_up) reader.member = server.member;
+  if (!caught_up && client.read.bounded) use<ReadPositions>().mark_behind(server.member);
   reader.wanted = reader.member;
   reader.step = Reader::Step::none;
   return true;

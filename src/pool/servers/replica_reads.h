@@ -7,13 +7,21 @@
 // have replayed more.
 #pragma once
 
-#include "pool/pools/component.h"
+#include "pool/servers/read_positions.h"
 
 namespace pgdba::pool {
 
-class ReplicaReads : Component<> {
+class ReplicaReads : Component<ReadPositions> {
  public:
   using Component::Component;
+  const ReadMembers& members(Pool& pool);
+  bool qualifies(Pool& pool, const std::string& member);
+  std::string first_member(Pool& pool);  // for a client that has read nothing; empty: there is none
+  [[nodiscard]] bool exports_snapshot(const Pool& pool, const std::string& member) const;
+  // These set Reader::chosen. False: it has to wait, because only the primary could replace its member.
+  bool choose_replica(Client& client);
+  void move_to_leader(Client& client);
+
   // Sets the member that the client wants for its next transaction.
   void route(Client& client);
   void reroute(Pool& pool);  // the waiting clients, after a change in the cluster
@@ -35,7 +43,7 @@ class ReplicaReads : Component<> {
   };
 
   [[nodiscard]] bool is_usable(const Pool& pool, const std::string& member) const;
-  std::string next_member(Pool& pool) const;
+  std::string next_member(Pool& pool, bool even_behind);
   void ask(Server& server, bool after_pause);
 
   std::vector<Export> exports_;  // of all workers

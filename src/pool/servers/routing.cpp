@@ -40,10 +40,7 @@ void Routing::set_route(Route which, RouteState state) {
   const bool other_candidate = newer || state.candidate != known.candidate;
   if (state.term < known.term) state.open = false;  // no server is assigned on outdated state
   state.term = std::max(state.term, known.term);
-  const auto is_held = [&](const RouteState& each) {
-    return !each.open || (each.fresh_until != 0 && now() >= each.fresh_until);
-  };
-  state.held_since = !is_held(state) ? state.fresh_until : is_held(known) ? known.held_since : now();
+  state.held_since = !is_held(state, context_) ? state.fresh_until : is_held(known, context_) ? known.held_since : now();
   known = std::move(state);
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {
     Pool& pool = *use<Registry>().pools()[i];
@@ -68,7 +65,7 @@ void Routing::set_route(Route which, RouteState state) {
       use<ServerVerifier>().poll_promotion(pool, ServerVerifier::Poll::one);
     }
     pool.readers.known = false;
-    if (is_for_readers(pool)) use<ReplicaReads>().reroute(pool);
+    if (is_for_readers(pool) && !is_member_pool(pool)) use<ReplicaReads>().reroute(pool);
     if (other_candidate) use<Preconnector>().candidate_changed(pool);
     resume_sessions(pool);
     pool.wake();

@@ -22,6 +22,7 @@ bool asks_for_promotion(const Server& server) {
 void ServerVerifier::logged_in(Server& server) {
   --server.pool->connecting;
   server.state = ServerState::busy;
+  server.logged_in_at = now();
   server.transaction.ready('I');
   use<ConnectionSlots>().arrived(server);
   if (server.arrival.tcp_port != 0) return use<UnixSocketSwitch>().ask_for_tcp_session(server);
@@ -38,7 +39,7 @@ void ServerVerifier::verify(Server& server) {
   }
   server.login->checked = !server.replication && !query.empty();
   if (!query.empty()) return server.start_query(InternalQuery::verify, query);
-  if (expects_primary(*server.pool) && settings_.rules.verify_first) {
+  if (expects_primary(*server.pool) && is_of_leader(server) && settings_.rules.verify_first) {
     for (const auto& [name, value] : server.login->welcome) {
       if (name != "in_hot_standby" || value != "on") continue;
       host_.suspect_leader();
@@ -60,7 +61,7 @@ void ServerVerifier::verify_answered(Server& server) {
   if (server.arrival.preconnected)
     return server.pool->wake();  // the query only prepared it to answer quickly next time
   const bool waited = server.arrival.early;
-  server.arrival.early = (why == kNotYetPrimary || why == kNotYetOpen) && !server.replication &&
+  server.arrival.early = (why == kNotYetPrimary || why == kNotYetOpen) && !server.replication && !server.observer &&
                          !over(server.arrival.since, now(), kPromotionTakes);
   if (why.empty()) return accepted(server);
   if (!server.arrival.early)
@@ -71,6 +72,10 @@ void ServerVerifier::verify_answered(Server& server) {
 
 void ServerVerifier::accepted(Server& server) {
   Pool& pool = *server.pool;
+  if (server.observer) {
+    use<ConnectFailures>().flush_log(server);
+    return use<Observers>().logged_in(server);
+  }
   pool.failure.reset();
   pool.gated_since.erase(server.address);
   poll_promotion(pool, Poll::all);
@@ -117,7 +122,13 @@ void ServerVerifier::add_to_pool(Server& server) {
   use<ConnectFailures>().flush_log(server);
   use<Admission>().record_parameters(server);
   server.login.reset();
-  if (server.start) server.start->parameters = *server.parameters;
+  if (server.start) {
+    server.start->parameters = *server.parameters;
+    pool.reads.defaults = server.start->reads;
+    pool.reads.fingerprint = server.start->fingerprint;
+    pool.reads.outdated = false;
+    pool.reads.utf8 = server.traits.utf8;
+  }
   use<Assignment>().make_idle(server);
   pool.wake();  // for the remaining clients
 }

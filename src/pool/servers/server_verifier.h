@@ -9,13 +9,14 @@
 #include "pool/servers/assignment.h"
 #include "pool/servers/connect_failures.h"
 #include "pool/servers/connection_slots.h"
+#include "pool/servers/observers.h"
 #include "pool/servers/server_kind.h"
 #include "pool/servers/unix_socket.h"
 
 namespace pgdba::pool {
 
 class ServerVerifier
-    : Component<Admission, Assignment, ConnectFailures, ConnectionSlots, LoginChecks, ServerKind, UnixSocketSwitch> {
+    : Component<Admission, Assignment, ConnectFailures, ConnectionSlots, LoginChecks, Observers, ServerKind, UnixSocketSwitch> {
  public:
   using Component::Component;
   void logged_in(Server& server);

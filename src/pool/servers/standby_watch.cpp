@@ -3,10 +3,8 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <utility>
 
 #include "wire/pg_build.h"
-#include "wire/pg_parse.h"
 
 namespace pgdba::pool {
 
@@ -28,13 +26,9 @@ void give_up_on_position(Server& consumer, std::string_view why) {
 
 }  // namespace
 
-StandbyWatch::~StandbyWatch() {
-  observers_.clear_and_dispose([](Server* observer) { delete observer; });
-}
-
 void StandbyWatch::progress() {
   for (Server& observer : observers_) {
-    if (!observer.closing() && observer.observer->ready) check_observer(observer);
+    if (!observer.closing() && observer.observer->idle()) check_observer(observer);
   }
   for (Server& consumer : consumers_) {
     if (is_waiting(consumer)) serve(consumer);
@@ -42,14 +36,7 @@ void StandbyWatch::progress() {
 }
 
 void StandbyWatch::check_observer(Server& observer) {
-  const Observer& state = *observer.observer;
-  if (state.running) {
-    if (over(state.used_at, now(), settings_.server_connect_timeout)) observer.close("server does not answer");
-    return;
-  }
-  const Pool& pool = *observer.pool;
-  const bool obstructs = pool.paused || context_.paused || now() < pool.times.makes_way_until;
-  if (!obstructs && !over(state.used_at, now(), kObserverIdleTimeout)) return;
+  if (!Observers::obstructs(observer) && !over(observer.observer->answered_at, now(), kObserverIdleTimeout)) return;
   if (std::ranges::none_of(consumers_, [&](const Server& each) { return is_beside(each, observer); }))
     observer.close("no logical consumer needs it");
 }
@@ -60,51 +47,22 @@ void StandbyWatch::serve(Server& consumer) {
     return give_up_on_position(consumer, changes.problem.empty() ? "timeout" : changes.problem);
   const auto found = std::ranges::find_if(observers_, [&](const Server& each) { return is_beside(each, consumer); });
   if (found != observers_.end()) {
-    if (found->observer->ready && !found->observer->running && !found->closing()) begin_sample(*found);
+    if (found->observer->idle() && !found->closing()) begin_sample(*found);
     return;
   }
   if (now() < changes.retry_at) return;
   changes.retry_at = now() + helper_retry_delay(changes.attempts++);
-  Server& observer = use<Connector>().add_server(*consumer.pool);
-  observer.beyond_limits = true;
-  observer.observer = std::make_unique<Observer>();
-  observer.member = consumer.member;
-  observers_.push_back(observer);
-  host_.connect(observer);
-}
-
-void StandbyWatch::logged_in(Server& observer) {
-  Pool& pool = *observer.pool;
-  observer.unlink();
-  observer.observer->ready = true;
-  observer.observer->used_at = observer.context->now;
-  --pool.servers;
-  ++pool.observers;
+  Pool& pool = *consumer.pool;
+  observers_.push_back(use<Observers>().open(pool, consumer.member, *this, pool.database->route == Route::primary));
 }
 
 // A server that shuts down accepts no connection, and waits until its streams have confirmed everything.
-void StandbyWatch::login_failed(const Server& observer, std::string_view why) {
-  const std::optional<Failure>& failure = observer.pool->failure;
+void StandbyWatch::closed(const Server& observer, std::string_view why) {
   for (Server& consumer : consumers_) {
     if (!is_waiting(consumer) || !is_beside(consumer, observer)) continue;
-    consumer.changes->problem = failure ? failure->text : why;
-    if (consumer.changes->streaming) give_up_on_position(consumer, consumer.changes->problem);
+    consumer.changes->problem = why;
+    if (consumer.changes->streaming && !observer.observer->ready) give_up_on_position(consumer, why);
   }
-}
-
-void StandbyWatch::close(Server& observer, std::string_view why) {
-  host_.log(LogLevel::info, &observer, fmt::format("closing because: {}", why));
-  for (Server& consumer : consumers_) {
-    if (is_beside(consumer, observer)) consumer.changes->problem = why;
-  }
-  std::string terminate;
-  wire::append_terminate(terminate);
-  const Slice slice{terminate.data(), terminate.size()};
-  host_.send(observer, {&slice, 1});
-  host_.close(observer);
-  --observer.pool->observers;
-  use<Registry>().free_later(observer);
-  use<Registry>().notify_server_closed();
 }
 
 void StandbyWatch::begin_sample(Server& observer) {
@@ -118,45 +76,16 @@ void StandbyWatch::begin_sample(Server& observer) {
     stalled = stalled && over(consumer.changes->waits_since, now(), kStalledAfter);
     pids += (pids.empty() ? "" : ",") + std::to_string(consumer.key.pid);
   }
-  if (over(state.used_at, now(), kLongestPause)) state.pauses = 0;
-  const std::chrono::milliseconds pause{(1 << std::min(state.pauses, kMostPauseDoublings)) / 2};
-  state = {.ready = true,
-           .running = true,
-           .pauses = std::min(state.pauses + 1, kMostPauseDoublings),
-           .used_at = now(),
-           .rows = {}};
+  state.queries = over(state.answered_at, now(), kLongestPause) ? 0 : std::min(state.queries + 1, kMostPauseDoublings);
+  const std::chrono::milliseconds pause{(1 << state.queries) / 2};
   std::string query;
   wire::append_query(query, standby_sample_sql(pids, stalled ? kStalledPause : pause));
-  observer.send(query);
+  Observers::ask(observer, query);
 }
 
-size_t StandbyWatch::responses(Server& observer, std::string_view in) {
-  size_t done = 0;
-  wire::Message message;
-  while (!observer.closing()) {
-    const wire::Scan scan = wire::read_message(in.substr(done), message, kMaxSeen);
-    if (scan == wire::Scan::incomplete) return done;
-    if (scan == wire::Scan::invalid) {
-      observer.close("server sent an invalid message");
-    } else if (message.type == wire::backend::error_response) {
-      observer.close(wire::parse_error_response(message.body).value_or(wire::ErrorFields{}).message);
-    } else if (message.type == wire::backend::ready_for_query) {
-      end_sample(observer);
-    } else if (message.type == wire::backend::data_row) {
-      std::vector<std::string>& row = observer.observer->rows.emplace_back();
-      for (const wire::Value& value : wire::parse_data_row(message.body).value_or(std::vector<wire::Value>{}))
-        row.emplace_back(value.value_or(""));
-    }
-    done += message.size();
-  }
-  return in.size();
-}
-
-void StandbyWatch::end_sample(Server& observer) {
-  Observer& state = *observer.observer;
-  const std::optional<StandbySample> sample = read_standby_sample(state.rows);
-  if (!std::exchange(state.running, false) || !sample) return observer.close("server sent an unexpected message");
-  state.used_at = now();
+void StandbyWatch::answered(Server& observer) {
+  const std::optional<StandbySample> sample = read_standby_sample(observer.observer->rows);
+  if (!sample) return observer.close("server sent an unexpected message");
   for (Server& consumer : consumers_) {
     if (!is_waiting(consumer) || consumer.changes->observer != observer.id) continue;
     consumer.changes->observer = 0;

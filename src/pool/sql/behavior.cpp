@@ -96,7 +96,7 @@ bool reads_session(std::string_view text) {
 
 struct Names {
   bool readable = true, ambiguous = false;
-  bool modifies = false;
+  bool modifies = false, depends_on_server = false;
   bool executes = false, has_into = false;
   bool reaches_more = false;  // it runs code that its names do not lead to
 };
@@ -123,6 +123,7 @@ Names read_names(References& references, std::string_view text, sql::Quoting quo
     Call call = before.is('.') ? Call::field : Call::none;
     if (next.is('(') && !before.is("into") && !(before.is("tablesample") && token.is_any({"system", "bernoulli"})))
       call = name == "set_config" || is_stateless_builtin(name) ? Call::possible : Call::certain;
+    names.depends_on_server = names.depends_on_server || pool::depends_on_server(name, next.is('('));
     names_types = names_types || name.starts_with("pg_input_");
     if (name.starts_with('_') && name.size() > 1) references.push_back({name.substr(1)});  // an array type
     references.push_back({std::move(name), names.modifies ? Use::write : Use::read, call});
@@ -209,6 +210,8 @@ class SourceReader {
     add_traces(behavior, traces);
     const Names names = read_names(source_.references, text, sql::Quoting::standard, utf8_);
     behavior.modifies = behavior.modifies || names.modifies;
+    behavior.depends_on_server = behavior.depends_on_server || names.depends_on_server ||
+                                 (is_command && first.is_any({"lock", "show", "explain", "checkpoint", "commit", "rollback"}));
     behavior.dynamic = behavior.dynamic || !names.readable || names.executes || names.reaches_more;
     behavior.reads_session = behavior.reads_session || reads_session(text);
     if (language_ == Language::sql && names.has_into && !names.modifies) changes_objects(traces);
@@ -276,6 +279,7 @@ void Behavior::add(const Behavior& more) {
   unverifiable = unverifiable || more.unverifiable;
   external = external || more.external;
   reads_session = reads_session || more.reads_session;
+  depends_on_server = depends_on_server || more.depends_on_server;
   reads_changes = reads_changes || more.reads_changes;
   has_body = has_body || more.has_body;
 }
@@ -321,6 +325,29 @@ std::optional<References> references_of(std::string_view text, sql::Quoting quot
   if (!names.readable || names.reaches_more || (names.ambiguous && quoting == sql::Quoting::unknown))
     return std::nullopt;
   return references;
+}
+
+bool begins_query(std::string_view text) {
+  const sql::Token first = sql::Lexer(text).next();
+  return first.is('(') || first.is_any({"select", "with", "values", "table"});
+}
+
+std::optional<Source> read_query(std::string_view text) {
+  if (!begins_query(text)) return std::nullopt;
+  if (text.contains(';')) {
+    sql::Lexer lexer(text);
+    for (sql::Token token = lexer.next(); !token.is_end(); token = lexer.next()) {
+      if (token.is(';') && !lexer.peek().is_end()) return std::nullopt;
+    }
+  }
+  Source source;
+  source.references.reserve(32);
+  const Names names = read_names(source.references, text, sql::Quoting::standard, true);
+  if (may_leave_traces(text)) add_traces(source.behavior, traces_of(text, false, sql::Quoting::standard));
+  source.behavior.modifies = names.modifies || names.has_into;
+  source.behavior.depends_on_server = names.depends_on_server;
+  source.behavior.dynamic = !names.readable;
+  return source;
 }
 
 void add_parameter_types(References& references, std::string_view body) {

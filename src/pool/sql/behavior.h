@@ -49,6 +49,7 @@ struct Behavior {
   bool external = false;                // it can have effects that a rollback does not undo
   bool reads_session = false;           // it names a way to read a setting or the role
   bool reads_changes = false;           // it names a function that decodes logical changes
+  bool depends_on_server = false;       // a replica may refuse it, or give another result with the same data
   bool has_body = false;                // of a function that is not compiled
 
   void add(const Behavior& more);
@@ -68,6 +69,10 @@ enum class Language : uint8_t { sql, plpgsql, other };
 void read_source(Source& source, std::string_view text, Language language, bool utf8);
 // Those that read_source() finds in a statement in UTF-8, for less work. Nothing: they are not certain.
 std::optional<References> references_of(std::string_view text, sql::Quoting quoting);
+// By its first word, the text may be a SELECT, VALUES or TABLE command.
+bool begins_query(std::string_view text);
+// For a client's text in UTF-8 and standard quoting. Nothing: it is not one such command.
+std::optional<Source> read_query(std::string_view text);
 // `body` is that of a Parse, after the name. A user-defined type is named by a space and its OID.
 void add_parameter_types(References& references, std::string_view body);
 // For a call of a volatile built-in function: what it does with any arguments, or what it can do with some.

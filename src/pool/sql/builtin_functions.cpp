@@ -247,6 +247,22 @@ uint16_t classify_word(std::string_view word) {
   return table.classes_of(word);
 }
 
+bool depends_on_server(std::string_view name, bool called) {
+  if (name.starts_with("pg_")) {
+    return !sql::equals_any_word(name, {"pg_catalog", "pg_column_size", "pg_input_is_valid", "pg_size_bytes",
+                                        "pg_size_pretty", "pg_sleep", "pg_sleep_for", "pg_typeof"});
+  }
+  if (sql::equals_any_word(name, {"current_date", "current_time", "current_timestamp", "information_schema",
+                                  "localtime", "localtimestamp"}))
+    return true;
+  constexpr auto kPrefixes =
+      std::to_array<std::string_view>({"brin_", "gin_clean", "inet_client_", "inet_server_", "lo_", "txid_"});
+  return called && (std::ranges::any_of(kPrefixes, [&](std::string_view each) { return name.starts_with(each); }) ||
+                    sql::equals_any_word(name, {"age", "clock_timestamp", "current_query", "current_setting", "loread",
+                                                "mxid_age", "now", "statement_timestamp", "system_user", "timeofday",
+                                                "transaction_timestamp", "uuidv7", "version"}));
+}
+
 bool reads_setting_or_role(std::string_view name) {
   return (name.starts_with("has_") && name.ends_with("_privilege")) || name.ends_with("_is_visible") ||
          name.starts_with("to_reg") ||

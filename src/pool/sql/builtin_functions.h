@@ -35,6 +35,10 @@ uint16_t classify_word(std::string_view word);
 // Whether this keyword, built-in function or view yields a setting or depends on the role. `name` is in lower case.
 bool reads_setting_or_role(std::string_view name);
 
+// Whether this name, in lower case, may be a catalog, a statistics view, or a built-in function whose result depends on
+// the server's identity, settings, clock or transactions. `called`: a parenthesis follows.
+bool depends_on_server(std::string_view name, bool called);
+
 // False for every other name, including the built-in functions that change the session or run arbitrary queries.
 inline bool is_stateless_builtin(std::string_view name) {
   return (classify_word(name) & (word_class::stateless | word_class::syntax)) != 0;

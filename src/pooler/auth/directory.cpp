@@ -74,9 +74,11 @@ void ClientDirectory::reload(std::shared_ptr<const Loaded> loaded) {
   if (worker_ == nullptr) return;
   ++derivation_;
   if (worker_->number() == 0) derive_stored({});
+  reload_read_databases();
   for (const Entry* entry : moved) settle_servers(*entry);
   for (const auto& pool : worker_->core().pools()) {
     if (pool->user_settings == nullptr) pool->user_settings = settings_of(pool->user);
+    pool->readers.known = false;
     pool::PoolMode mode = pool->database->pool_mode.value_or(settings_.pool_mode);
     if (pool->user_settings != nullptr && pool->user_settings->pool_mode) mode = *pool->user_settings->pool_mode;
     if (mode != pool->mode) worker_->core().set_mode(*pool, mode);
@@ -89,7 +91,7 @@ void ClientDirectory::settle_servers(const Entry& entry) {
   pool::Core& core = worker_->core();
   std::vector<pool::Server*> servers;
   for (const auto& pool : core.pools()) {
-    if (pool->database != &entry.database) continue;
+    if (pool->database->entry() != entry.database.name) continue;
     pool->failure.reset();
     for (pool::ServerList* list : {&pool->idle, &pool->assigned, &pool->busy, &pool->arriving}) {
       for (pool::Server& server : *list) servers.push_back(&server);
@@ -176,7 +178,7 @@ pool::Database* ClientDirectory::database(std::string_view name) {
     return found->second->conf == nullptr ? nullptr : &found->second->database;
   }
   const Found lookup = find_entry(name);
-  if (lookup.conf == nullptr || name.starts_with(kMemberDatabasePrefix)) return nullptr;
+  if (lookup.conf == nullptr || name.starts_with(kMemberDatabasePrefix) || name.starts_with(kReadsDatabasePrefix)) return nullptr;
   auto entry = std::make_unique<Entry>();
   entry->conf = lookup.conf;
   entry->database = make_database(lookup, name);

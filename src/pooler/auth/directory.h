@@ -101,6 +101,8 @@ class ClientDirectory : public pool::Directory {
   pool::PoolerDemand pooler_demand() override { return news_.demand; }
   [[nodiscard]] bool has_user_idle_timeouts() const override;
   pool::ReadMembers read_members(const pool::Pool& pool) override;
+  pool::Database& member_database(pool::Database& home, const std::string& member) override;
+  uint32_t timeline_of(const std::string& member) override;
   pool::CrashReport crash_report(const std::string& member, uint32_t backend_pid) override { return crashes_.lookup(member, backend_pid); }
   void forget_client(const pool::Client& client, const pool::Database& database) override;
 
@@ -121,7 +123,7 @@ class ClientDirectory : public pool::Directory {
     pool::Database database;
     std::string member;
   };
-  static constexpr std::string_view kMemberDatabasePrefix = "pgdba_lookup/";  // not available to clients
+  static constexpr std::string_view kMemberDatabasePrefix = "pgdba_lookup/", kReadsDatabasePrefix = "pgdba_reads/";  // not available to clients
   struct Entry {
     pool::Database database;
     const conf::DatabaseEntry* conf = nullptr;
@@ -159,6 +161,9 @@ class ClientDirectory : public pool::Directory {
   bool awaits_rotated_password(const pool::Pool& pool);
   void redirect_lookups();
   bool decides_login(pool::Client& own, bool closed, const Question& question, bool failed);
+  // directory_reads.cpp
+  [[nodiscard]] std::vector<std::string> replicas_for_routing() const;
+  void reload_read_databases();
   // real_names.cpp
   bool ask_whether_real(pool::Client& client, std::string_view name);
   void name_answered(pool::Client* own, const Question& question, std::optional<bool> real);

@@ -48,6 +48,7 @@ ClusterNews ApiFollower::follow(const std::string& body, pool::TimePoint now) {
     one.state = member.state;
     one.timeline = member.timeline.value_or(0);
     one.crashed_pid = member.crashed_pid;
+    one.synchronous = member.role == "sync_standby" || member.role == "quorum_standby";
     if (member.replay_lag) one.lag_bytes = static_cast<int64_t>(*member.replay_lag);
     else if (member.lag) one.lag_bytes = static_cast<int64_t>(*member.lag);
     // A leader that is being stopped, started or demoted serves nobody.

@@ -48,7 +48,7 @@ std::vector<const ClusterMember*> ClientDirectory::members_for(pool::Route route
              (!entry.conf->max_lag || (member.lag_bytes >= 0 && member.lag_bytes <= *entry.conf->max_lag * slack))) out.push_back(&member);
   }
   // Without a replica that is near enough, reads go to the primary: stale answers would be worse.
-  if (leader != nullptr && (route != pool::Route::replica || out.empty())) out.push_back(leader);
+  if (leader != nullptr && (route != pool::Route::replica || (out.empty() && entry.database.primary_fallback))) out.push_back(leader);
   return out;
 }
 
@@ -64,6 +64,7 @@ void ClientDirectory::retire_readers() {
       if (found == databases_.end() || found->second->conf == nullptr) return true;
       auto [at, is_new] = by_database.try_emplace(database);
       if (is_new) at->second = members_for(route, *found->second, 2);
+      if (server.member == news_.leader && found->second->database.primary_fallback && server.pool->readers.uses_leader_until > worker_->core().now()) return true;
       if (at->second.empty()) return true;
       return std::ranges::any_of(at->second, [&](const ClusterMember* member) { return member->name == server.member; });
     };
@@ -102,6 +103,7 @@ void ClientDirectory::abandon_lost_members() {
 
 pool::ReadMembers ClientDirectory::read_members(const pool::Pool& pool) {
   pool::ReadMembers members;
+  if (pool.database->route == pool::Route::primary) return {.preferred = replicas_for_routing(), .tolerated = {}, .leader = news_.leader};
   const auto found = databases_.find(pool.database->name);
   if (found == databases_.end() || found->second->conf == nullptr) return members;
   for (const ClusterMember* member : members_for(pool.database->route, *found->second, 1)) members.preferred.push_back(member->name);
@@ -109,7 +111,7 @@ pool::ReadMembers ClientDirectory::read_members(const pool::Pool& pool) {
   // The primary stands in while replicas are between the two limits.
   members.tolerated.insert(members.tolerated.end(), members.preferred.begin(), members.preferred.end());
   for (const ClusterMember& member : news_.members) {
-    if (member.leader && !member.host.empty()) members.leader = member.name;
+    if (member.leader && !member.host.empty() && pool.database->primary_fallback) members.leader = member.name;
   }
   return members;
 }

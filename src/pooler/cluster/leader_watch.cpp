@@ -219,6 +219,7 @@ struct LeaderWatch::Impl {
       one.state = std::string(model::to_string(member.state));
       one.timeline = member.timeline;
       one.crashed_pid = member.crashed_pid;
+      one.synchronous = view.sync && view.sync->value.standbys.contains(name);
       one.admits_clients = !out.own_term || static_cast<uint64_t>(member.ready_term) >= out.term;
       const auto position = member.replay_lsn ? member.replay_lsn : member.xlog_location;
       if (primary && position) {

@@ -43,6 +43,7 @@ struct ClusterMember {
   int64_t lag_bytes = -1;    // behind the primary's last known position; -1: not known
   std::optional<int> crashed_pid{};  // as in the member key
   std::optional<bool> admits_clients{};  // of the leader; nothing: not known
+  bool synchronous = false;              // it is in the sync set
 };
 
 struct ClusterNews {

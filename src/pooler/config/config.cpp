@@ -250,6 +250,9 @@ pool::Database core_database(const conf::DatabaseEntry& entry, const std::string
       case conf::Role::any: to.route = pool::Route::any; break;
     }
   }
+  if (to.route == pool::Route::replica || to.route == pool::Route::any) to.max_staleness = entry.max_staleness.value_or(std::chrono::seconds(5));
+  to.reads_without_primary = entry.automatic_staleness;
+  to.primary_fallback = entry.primary_fallback || to.route != pool::Route::replica;
   to.forced_user = entry.user;
   if (entry.password) to.forced_password = *entry.password;
   to.pool_mode = core_mode(entry.pool_mode);

@@ -55,6 +55,7 @@ constexpr std::array kTopics = {
     Topic{"fds", Show::fds},
     Topic{"cluster", Show::cluster},
     Topic{"recovery", Show::recovery},
+    Topic{"reads", Show::reads},
     Topic{"pins", Show::pins},
 };
 

@@ -57,6 +57,7 @@ enum class Show : uint8_t {
   fds,
   cluster,
   recovery,
+  reads,
   pins,
 };
 

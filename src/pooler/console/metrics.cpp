@@ -135,6 +135,25 @@ void lists(wire::MetricsWriter& out, const Snapshot& snapshot) {
   gauge("config_max_user_connections", "max_user_connections", snapshot.settings.max_user_connections);
 }
 
+void read_counters(wire::MetricsWriter& out, const Snapshot& snapshot) {
+  std::map<std::string, pool::ReadCounters> sums;
+  for (const PoolFigures& pool : snapshot.pools) add(sums[pool.database], pool.reads);
+  out.family(wire::own_metric("pgdba_pooler_reads_total"));
+  for (const auto& [database, sum] : sums) {
+    for (const auto& [member, count] : sum.by_member) out.value({{"database", database}, {"member", member}}, count);
+  }
+  out.family(wire::own_metric("pgdba_pooler_read_waits_total"));
+  for (const auto& [database, sum] : sums) out.value({{"database", database}}, sum.waits);
+  out.family(wire::own_metric("pgdba_pooler_read_wait_seconds_total"));
+  for (const auto& [database, sum] : sums) out.value({{"database", database}}, static_cast<double>(sum.wait_us) / 1e6);
+  out.family(wire::own_metric("pgdba_pooler_reads_not_routed_total"));
+  for (const auto& [database, sum] : sums) {
+    for (size_t i = 0; i < sum.not_routed.size(); ++i) {
+      if (sum.not_routed[i] != 0) out.value({{"database", database}, {"reason", std::string(pool::kNotRoutedNames[i])}}, sum.not_routed[i]);
+    }
+  }
+}
+
 void own(wire::MetricsWriter& out, const Snapshot& snapshot) {
   using wire::own_metric;
   out.family(own_metric("pgdba_pooler_version_info"));
@@ -147,6 +166,7 @@ void own(wire::MetricsWriter& out, const Snapshot& snapshot) {
     for (const auto& [outcome, counter] : kRecoveryOutcomes)
       out.value({{"database", name}, {"outcome", outcome}}, database.counters.*counter);
   }
+  read_counters(out, snapshot);
   const ClusterFigures& cluster = snapshot.cluster;
   if (!cluster.configured) return;
   out.family(own_metric("pgdba_pooler_cluster_open"));

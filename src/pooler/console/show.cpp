@@ -20,7 +20,7 @@ constexpr std::string_view kHelp =
     "\n\tSHOW DNS_HOSTS|DNS_ZONES"
     "\n\tSHOW STATS|STATS_TOTALS|STATS_AVERAGES|TOTALS"
     "\n\tSHOW CLUSTER"
-    "\n\tSHOW RECOVERY"
+    "\n\tSHOW RECOVERY|READS"
     "\n\tSET key = arg"
     "\n\tRELOAD"
     "\n\tPAUSE [<db>]"
@@ -245,6 +245,18 @@ void pins(Table& table, const std::vector<ConnFigures>& clients) {
   }
 }
 
+void reads(Table& table, const Snapshot& snapshot) {
+  for (const PoolFigures& pool : snapshot.pools) {
+    const auto add_row = [&](std::string_view event, std::string_view detail, uint64_t count) {
+      if (count != 0) RowMaker(table) << pool.database << pool.user << event << detail << count;
+    };
+    for (const auto& [member, count] : pool.reads.by_member) add_row("read", member, count);
+    add_row("wait", "", pool.reads.waits);
+    add_row("wait_us", "", pool.reads.wait_us);
+    for (size_t i = 0; i < pool::kNotRoutedNames.size(); ++i) add_row("not_routed", pool::kNotRoutedNames[i], pool.reads.not_routed[i]);
+  }
+}
+
 void recovery(Table& table, const Snapshot& snapshot) {
   for (const auto& [name, database] : snapshot.recovery) {
     RowMaker row(table);
@@ -348,6 +360,7 @@ Table table_of(Show show, const Snapshot& snapshot) {
       break;
     case Show::cluster: cluster(table, snapshot); break;
     case Show::recovery: recovery(table, snapshot); break;
+    case Show::reads: reads(table, snapshot); break;
   }
   return table;
 }

@@ -26,6 +26,7 @@ void for_each_figure(pool::Stats& sum, const pool::Stats& other, Change change) 
 }
 
 void add(PoolFigures& sum, const PoolFigures& more) {
+  pooler::add(sum.reads, more.reads);
   for (int PoolFigures::*figure :
        {&PoolFigures::clients, &PoolFigures::servers, &PoolFigures::cl_active, &PoolFigures::cl_waiting,
         &PoolFigures::sv_active, &PoolFigures::sv_active_cancel, &PoolFigures::sv_being_canceled, &PoolFigures::sv_idle,
@@ -44,6 +45,13 @@ void append(std::vector<T>& to, std::vector<T>& from) {
 }
 
 }  // namespace
+
+void add(pool::ReadCounters& sum, const pool::ReadCounters& more) {
+  for (const auto& [member, count] : more.by_member) sum.by_member[member] += count;
+  sum.waits += more.waits;
+  sum.wait_us += more.wait_us;
+  for (size_t i = 0; i < sum.not_routed.size(); ++i) sum.not_routed[i] += more.not_routed[i];
+}
 
 void add(RecoveryFigures& sum, const RecoveryFigures& more) {
   sum.mode = std::max(sum.mode, more.mode);

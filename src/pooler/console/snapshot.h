@@ -37,6 +37,7 @@ struct PoolFigures {
   pool::Stats total;
   pool::Stats period;  // what came in the last whole stats_period
   int64_t period_us = 0;
+  pool::ReadCounters reads;
 };
 
 struct ConnFigures {
@@ -134,6 +135,7 @@ void add_console(Snapshot& whole);
 void merge(Snapshot& whole, Snapshot part);
 
 void add(RecoveryFigures& sum, const RecoveryFigures& more);
+void add(pool::ReadCounters& sum, const pool::ReadCounters& more);
 void add(pool::Stats& sum, const pool::Stats& more);
 pool::Stats difference(const pool::Stats& later, const pool::Stats& earlier);
 

@@ -75,6 +75,7 @@ std::string spec_of(Show show) {
       return "member host port:i role state timeline:i lag_bytes:q leader term:N routing waits_for held_clients:i "
              "in_flight:i"
              " last_change last_hold_ms:q view_age_ms:q trouble";
+    case Show::reads: return "database user event detail count:N";
     case Show::recovery: return "database mode committed:N retried:N replayed:N restored:N aborted:N unknown:N disconnected:N";
     case Show::pins: return "user database addr port:i client_id:i server_id:i since why";
   }

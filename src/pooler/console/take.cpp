@@ -165,7 +165,13 @@ class Taker {
       figures.cl_waiting += static_cast<int>(queue->size());
       if (!queue->empty()) figures.maxwait_us = std::max(figures.maxwait_us, core_.now() - queue->front().request_at);
     }
-    figures.cl_active = pool.clients - figures.cl_waiting;
+    for (const pool::Client& client : core_.waiting_reads()) {
+      if (client.pool != &pool) continue;
+      ++figures.cl_waiting;
+      figures.maxwait_us = std::max(figures.maxwait_us, core_.now() - client.request_at);
+    }
+    figures.cl_active = std::max(pool.clients - figures.cl_waiting, 0);  // a routed read's client belongs to another pool
+    figures.reads = pool.reads.counters;
     figures.sv_active = static_cast<int>(pool.assigned.size());
     figures.sv_login = static_cast<int>(pool.arriving.size());
     for (const pool::Server& server : pool.idle) {
@@ -229,7 +235,7 @@ class Taker {
     };
     for (const conf::DatabaseEntry& entry : config.databases) part.recovery[entry.name].mode = mode_of(&entry);
     for (const auto& pool : core_.pools()) {
-      const std::string& name = pool->database->name;
+      const std::string& name = pool->database->entry();
       add(part.recovery[name], {mode_of(directory_.entry_in_use(name)), pool->recoveries});
     }
   }

@@ -55,7 +55,7 @@ void ClientDirectory::drop_unused(pool::TimePoint now) {
   for (const std::string& name : gone) {
     for (const auto& pool : core.pools()) {
       const bool known = std::ranges::any_of(late, [&](const auto& each) { return each.first == pool.get(); });
-      if (pool->database == &databases_.find(name)->second->database && !known) late.emplace_back(pool.get(), "");
+      if (pool->database->entry() == name && !known) late.emplace_back(pool.get(), "");
     }
   }
   for (const auto& [pool, line] : late) {
@@ -66,8 +66,9 @@ void ClientDirectory::drop_unused(pool::TimePoint now) {
   for (const std::string& name : gone) {
     auto found = databases_.find(name);
     bool has_pool = false;
-    for (const auto& pool : core.pools()) has_pool = has_pool || pool->database == &found->second->database;
+    for (const auto& pool : core.pools()) has_pool = has_pool || pool->database->entry() == name;
     if (has_pool) continue;
+    std::erase_if(member_databases_, [&](const auto& each) { return each.second.database.home == name; });
     databases_.erase(found);
   }
 }

@@ -40,6 +40,7 @@ void Worker::run() {
         std::max<int64_t>(0, next_tick - now);  // one look at the clock a round: a tick is late by that round at most
     for (const Worker* each : on_thread_) {
       if (!each->again_.empty()) wait_us = 0;
+      if (const int64_t due = each->core_.wake_time(); due != 0) wait_us = std::clamp<int64_t>(due - now, 0, wait_us);
       if (!each->held_.empty()) wait_us = std::min<int64_t>(wait_us, 1000);
     }
     const int count = wait_for_events(epoll_, events, static_cast<int>((wait_us + 999) / 1000));

@@ -1,4 +1,5 @@
 """Generates WAL, and checks the replication and the slots of a cluster of `pgdba up`."""
+import contextlib
 import itertools
 import json
 import os
@@ -38,3 +39,13 @@ def replicates(primary, *standbys, through_archive=False):
         primary.sql("select pg_switch_wal()")
     for node in standbys:
         wait_until(f"{node.name} has {table}", 60, lambda: node.sql(f"select count(*) from {table}"), every=0.2)
+
+
+@contextlib.contextmanager
+def replay_paused(node):
+    node.sql("select pg_wal_replay_pause()")
+    try:
+        wait_until(f"{node.name} has paused its replay", 30, lambda: node.sql("select pg_get_wal_replay_pause_state()")[0] == "paused")
+        yield
+    finally:
+        node.sql("select pg_wal_replay_resume()")

@@ -5,11 +5,12 @@ import subprocess
 import psycopg
 
 from harness.pooler import BIN
+from harness.replication import replay_paused
 from harness.waiting import wait_until
 
 
 def connect(cluster, database="postgres_ro"):
-    return psycopg.connect(cluster.pooled(database).conninfo(), autocommit=True)
+    return psycopg.connect(cluster.pooled(database).conninfo(), autocommit=True, options="-c pgdba.max_staleness=1h")
 
 
 def value(connection, sql):
@@ -40,16 +41,6 @@ def reader_of(cluster, node):
         client.close()
         return None
     return wait_until(f"a client reads from {node.name}", 30, attempt)
-
-
-@contextlib.contextmanager
-def replay_paused(node):
-    node.sql("select pg_wal_replay_pause()")
-    try:
-        wait_replayed([node], "select pg_get_wal_replay_pause_state()", "paused")
-        yield
-    finally:
-        node.sql("select pg_wal_replay_resume()")
 
 
 def create_counter(cluster):

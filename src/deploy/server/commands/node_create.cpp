@@ -154,6 +154,7 @@ Outcome<std::string> create_first_server(Context& context, const NodeOptions& op
   node->self.etcd = node->self.authority = true;
   node->servers = {node->self};
   node->retry_transactions = true;
+  node->current_reads = true;
   const bool again = half_made(*node);
   if (!again) {
     if (auto good = check_server(*node); !good) return std::unexpected(good.error());

@@ -260,6 +260,7 @@ Done node_join(Context& context, const NodeOptions& options) {
   node->self = admitted->admission.self;
   node->servers = admitted->admission.servers;
   node->retry_transactions = admitted->admission.retry_transactions;
+  node->current_reads = admitted->admission.current_reads;
   context.progress.phase(fmt::format("{} accepted the join request of {}", token->address, node->self.name));
 
   if (needs_user) identity = create_service_user(*node);

@@ -123,6 +123,7 @@ std::string format_admission(const Admission& admission) {
       .set("secrets", std::move(secrets))
       .set("now", format_utc(admission.now));
   if (admission.retry_transactions) out.set("retry_transactions", true);
+  if (admission.current_reads) out.set("current_reads", true);
   return wire::format_json_value(out, JsonStyle::compact);
 }
 
@@ -141,6 +142,7 @@ Result<Admission> parse_admission(std::string_view text) {
   }
   out.now = parse_utc(value->text("now")).value_or(WallTime{});
   out.retry_transactions = value->boolean("retry_transactions");
+  out.current_reads = value->boolean("current_reads");
   return out;
 }
 

@@ -56,6 +56,7 @@ struct Admission {
   Secrets secrets;
   WallTime now{};  // of the server that answers
   bool retry_transactions = false;
+  bool current_reads = false;
 };
 
 std::string format_request(const JoinRequest& request);

@@ -139,6 +139,7 @@ Task<Result<Admission>> Keeper::admit(JoinRequest request) {
   if (!certificate) co_return std::unexpected(certificate.error());
   Admission out;
   out.retry_transactions = node_.retry_transactions;
+  out.current_reads = node_.current_reads;
   const auto ends = net::certificate_ends(*certificate);
   out.self = {request.name, request.address, false, false, ends ? format_utc(*ends) : "", request.role};
   auto servers = co_await enlist(out.self, request);

@@ -90,6 +90,7 @@ std::string pooler_text(const NodeFile& node) {
   config.auth_seed_file = node.in_state("salt.seed");
   config.include = node.in_directory("pooler.local.ini");
   if (node.retry_transactions) config.transaction_recovery = "retry";
+  if (node.current_reads) config.max_staleness = "auto";
   if (node.self.role == Role::pooler) config.cluster_agents = agent_endpoints(node);
   return generate_pooler_ini(common_config(node), config);
 }

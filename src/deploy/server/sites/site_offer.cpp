@@ -65,6 +65,7 @@ Task<Result<std::string>> link_second_site(net::Loop& loop, const NodeFile& node
   }
   JsonValue out;
   out.set("config", second_site_config(config, second)).set("passwords", wire::passwords_to_json(*passwords));
+  out.set("current_reads", node.current_reads);
   co_return wire::format_json_value(out.set("retry_transactions", node.retry_transactions), JsonStyle::compact);
 }
 

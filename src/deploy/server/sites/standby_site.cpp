@@ -72,6 +72,7 @@ Result<void> StandbySite::link(NodeFile& node) {
   if (!site || !site->state.standby) return fail(Errc::invalid, offer_file(node) + " does not describe a standby site");
   node.initial_config = (*offer)["config"];
   node.retry_transactions = offer->boolean("retry_transactions");
+  node.current_reads = offer->boolean("current_reads");
   auto done = os::make_private_folder(node.in_directory("secrets"));
   for (const auto& [name, password] : wire::passwords_from_json((*offer)["passwords"])) {
     if (done) done = os::write_atomic(node.in_directory("secrets/") + name, password.reveal() + "\n");

@@ -1,0 +1,51 @@
+#include "pool/pools/routed_reads.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace pgdba::pool {
+
+void visit(Client& client, Pool& replica) {
+  ClientRead& read = client.read;
+  read.home = std::exchange(client.pool, &replica);
+  read.last_servers[0] = std::exchange(client.last_server, read.last_servers[read.slot]);
+  client.visits_replica = true;
+}
+
+void return_home(Client& client) {
+  ClientRead& read = client.read;
+  if (!std::exchange(client.visits_replica, false)) return;
+  client.pool = std::exchange(read.home, nullptr);
+  read.last_servers[read.slot] = std::exchange(client.last_server, read.last_servers[0]);
+}
+
+void leave_failed_replica(Client& client) {
+  return_home(client);
+  client.read.bounded = client.read.routed = false;
+  ++client.pool->reads.counters.not_routed[std::to_underlying(NotRouted::replica_failed)];
+}
+
+void retry_on_primary(Client& client) {
+  client.unlink();
+  publish(*client.pool);
+  leave_failed_replica(client);
+  client.read.avoids_replicas = true;
+  client.state = ClientState::idle;
+  client.resume();
+}
+
+std::string_view examined_part(Client& client, std::string_view input) {
+  if (client.read.uncovered != 0) client.want_input(false);
+  return input.substr(0, input.size() - std::min(input.size(), client.read.uncovered));
+}
+
+void count_read(Pool& pool, const std::string& member) {
+  ++pool.reads.counters.by_member[member];
+}
+
+std::string_view read_setting(const Client& client, std::string_view name, std::string ReadDefaults::* initial) {
+  const std::string* own = find_setting(client.parameters->own, name);
+  return own != nullptr && !own->empty() ? *own : client.pool->reads.defaults.*initial;
+}
+
+}  // namespace pgdba::pool

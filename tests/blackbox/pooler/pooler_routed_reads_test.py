@@ -1,0 +1,195 @@
+"""Reads on replicas are current, and pgdba.route_reads sends only harmless ones there."""
+import collections
+import contextlib
+
+import pytest
+
+from harness.pooler import Pooler, open_folder
+from harness.replication import replay_paused
+from harness.waiting import wait_until
+from harness.wire import SYNC, Wire, bind, execute, parse, query
+
+SCHEMA = """
+    drop schema if exists shop cascade; create schema shop; set search_path = shop;
+    create table prices (id serial primary key, price int, changed timestamptz default now());
+    insert into prices (price) values (1);
+    create unlogged table scratch as select 1 as n;
+    create table parts (n int) partition by list (n); create unlogged table part partition of parts default;
+    create view cheap as select id, price from prices where price < 1000000;
+    create view sessions as select count(*) from pg_stat_activity;
+    create view ports as select inet_server_port();
+    create view recent as select * from prices where changed > current_timestamp;
+    create view locked as select * from prices for share;
+    create view on_scratch as table scratch;
+    create function doubled(n int) returns int language plpgsql as 'begin return n * 2; end';
+    create function total() returns bigint language sql set search_path = shop as 'select sum(doubled(price)) from cheap';
+    create function takes_lock() returns bool language sql stable as 'select pg_try_advisory_xact_lock(1)';
+    create function hides_write() returns int language plpgsql
+        as 'begin insert into shop.scratch values (1); return 1; exception when others then return 0; end';
+    create function locks_table() returns int language plpgsql as 'begin lock shop.prices in access share mode; return 1; end';
+    create function runs(text) returns int language plpgsql as 'begin execute $1; return 1; end'"""
+HARMLESS = ["select 1", "table prices", "values (1)", "with a as (select * from cheap) select count(*) over (), total() from a join prices using (id);",
+            "/* note */ (select doubled(price) from prices order by 1)", "select 'pg_class; now()'"]
+ON_PRIMARY = {
+    "not_a_query": ["show work_mem", "select 1; select 2", "update prices set price = price", "explain select 1"],
+    "side_effects": ["select nextval('prices_id_seq')", "select * from prices for update", "select takes_lock()", "select hides_write()",
+                     "with a as (delete from prices where false returning id) table a", "select set_config('shop.tenant', 'a', true)"],
+    "server_dependent": ["table scratch", "table parts", "table on_scratch", "table prices_id_seq", "select count(*) from pg_class", "table sessions",
+                         "table ports", "table recent", "table locked", "select now()", "select pg_is_in_recovery()", "select locks_table()",
+                         "select current_setting('transaction_read_only')"],
+    "unknown_code": ["select runs('select 1')"],
+}
+OPTIONS = "-c search_path=shop -c pgdba.route_reads=on"
+PRICE = "select price from shop.prices"
+
+
+class Shop:
+    """A pooler of its own in front of the shared cluster."""
+
+    def __init__(self, cluster, pooler):
+        self.cluster, self.pooler, self.primary, self.replicas = cluster, pooler, cluster.primary(), cluster.replicas()
+        self.price = 1
+
+    def client(self, database="postgres", options=OPTIONS):
+        return Wire(self.pooler.port, database=database, options=options)
+
+    def raise_price(self):
+        self.price += 1
+        self.primary.sql(f"update shop.prices set price = {self.price}")
+        return str(self.price)
+
+    def counters(self):
+        with Wire(self.pooler.port, database="pgbouncer") as console:
+            counts = collections.Counter()
+            for row in console.table("show reads"):
+                on_replica = row["event"] == "read" and row["detail"] != self.primary.name
+                counts["replica" if on_replica else row["detail"] or row["event"]] += int(row["count"])
+            return counts
+
+    def place_of(self, client, *requests):
+        """Returns "replica", the primary's name, or the reason why the requests were not routed."""
+        before = self.counters()
+        client.rows(*requests)
+        (place,) = set(self.counters() - before) - {"wait", "wait_us"}
+        return place
+
+    def wait_routed(self, client, *requests):
+        wait_until(f"{requests} runs on a replica", 30, lambda: self.place_of(client, *requests) == "replica")
+
+    @contextlib.contextmanager
+    def busy_primary(self):
+        with self.client() as other:
+            other.sql("begin")
+            yield
+
+    @contextlib.contextmanager
+    def stalled(self, replicas=None):
+        with contextlib.ExitStack() as stack:
+            for node in replicas or self.replicas:
+                stack.enter_context(replay_paused(node))
+            yield
+
+
+@pytest.fixture
+def shop(cluster):
+    cluster.primary().sql(SCHEMA)
+    databases = {"postgres": "role=primary", "current": "dbname=postgres role=replica max_staleness=0", "older": "dbname=postgres role=replica",
+                 "session": "dbname=postgres role=replica max_staleness=0 pool_mode=session",
+                 "reports": "dbname=postgres role=replica max_staleness=0 primary_fallback=off"}
+    with open(cluster.endpoints.passfile) as file, open_folder() as folder:
+        password = next(line.split(":")[4].strip() for line in file if ":postgres:" in line)
+        pooler = Pooler(folder, databases, f'"postgres" "{password}"\n', pool_mode="transaction", admin_users="postgres", workers=2, cluster_scope=cluster.name,
+                        **cluster.etcd_pooler_settings())
+        try:
+            yield Shop(cluster, pooler.start())
+        finally:
+            pooler.quit()
+    cluster.primary().sql("drop schema shop cascade")
+
+
+def test_only_harmless_statements_leave_a_busy_primary(shop):
+    with shop.client() as client:
+        wait_until("an idle primary runs the read", 30, lambda: shop.place_of(client, query("table prices")) == shop.primary.name)
+        with shop.busy_primary():
+            for statement in HARMLESS:
+                shop.wait_routed(client, query(statement))
+            for reason, statements in ON_PRIMARY.items():
+                for statement in statements:
+                    known = wait_until("the catalog is known", 30, lambda: {shop.place_of(client, query(statement))} - {"catalog_not_current"})
+                    assert known == {reason}, statement
+            for setting in ("synchronous_commit = off", "default_transaction_isolation = serializable"):
+                client.sql(f"set {setting}")
+                assert shop.place_of(client, query("select 1")) == "session_settings"
+                client.sql("reset all")
+            shop.wait_routed(client, query("select 1"))
+            assert client.parameters["in_hot_standby"] == "off"
+
+
+def test_the_session_follows_a_routed_read_and_a_pipeline_returns_to_the_primary(shop):
+    with shop.client() as client, shop.busy_primary():
+        client.sql("set timezone = 'Asia/Tokyo'")
+        client.rows(parse("read", "select price + $1, timestamptz '2020-01-01 00:00Z' from prices"), SYNC)
+        read = bind("read", "0") + execute() + SYNC
+        shop.wait_routed(client, read)
+        for price in range(2, 200):
+            assert client.rows(read, query(f"update prices set price = {price}"), read) == [(str(price - 1), "2020-01-01 09:00:00+09")]
+            assert client.rows() == [] and client.rows()[0][0] == str(price)
+        assert shop.counters()["replica"] > 100
+
+
+def test_routed_reads_avoid_a_stalled_replica_and_return(shop):
+    with shop.client() as client, shop.busy_primary():
+        shop.wait_routed(client, query(PRICE))
+        with shop.stalled():
+            assert [shop.raise_price() == client.value(PRICE) for _ in range(5)] == [True] * 5
+            assert shop.place_of(client, query(PRICE)) == "replica_behind"
+        shop.wait_routed(client, query(PRICE))
+
+
+@pytest.mark.parametrize("fault", ["conflict", "terminated"])
+def test_a_read_that_a_replica_ends_is_repeated_on_the_primary(shop, fault):
+    slow = "select price from prices, pg_sleep($1)"
+    running = "from pg_stat_activity where wait_event = 'PgSleep'"
+    with shop.client() as client, shop.busy_primary(), contextlib.ExitStack() as stack:
+        for node in shop.replicas:
+            node.sql("alter system set max_standby_streaming_delay = 0")
+            node.sql("select pg_reload_conf()")
+            stack.callback(node.sql, "select pg_reload_conf()")
+            stack.callback(node.sql, "alter system reset max_standby_streaming_delay")
+        shop.wait_routed(client, parse("", slow), bind("", "0"), execute(), SYNC)
+        client.send(parse("slow", slow), bind("slow", "2"), execute(), SYNC)
+        (replica,) = wait_until("the read runs", 30, lambda: [node for node in shop.replicas if node.sql(f"select count(*) {running}") == ("1",)])
+        if fault == "conflict":
+            shop.primary.sql("alter table shop.prices alter price set default 0")
+        else:
+            replica.sql(f"select pg_terminate_backend(pid) {running}")
+        assert "".join(kind for kind, _ in client.finish()) == "12DCZ"
+        assert shop.counters()["replica_failed"] == 1 and client.rows(bind("slow", "0"), execute(), SYNC) == [("1",)]
+
+
+def test_max_staleness_bounds_what_a_stalled_replica_serves(shop):
+    where = "select pg_is_in_recovery(), price from shop.prices"
+    with shop.client("current") as current, shop.client("older") as older, shop.client("older", "-c pgdba.max_staleness=1h") as tolerant:
+        for client in (current, older, tolerant):
+            wait_until("the client reads from a replica", 30, lambda: client.sql(where) == [("t", "1")])
+        with shop.stalled():
+            price = shop.raise_price()
+            assert current.sql(where) == [("f", price)]
+            wait_until("the default limit moves the client", 30, lambda: older.sql(where) == [("f", price)])
+            assert tolerant.sql(where) == [("t", "1")]
+            tolerant.sql("set pgdba.max_staleness = 0")
+            assert tolerant.sql(where) == [("f", price)]
+        wait_until("the client returns to a replica", 30, lambda: current.sql(where) == [("t", price)])
+
+
+@pytest.mark.parametrize("database", ["session", "reports"])
+def test_a_client_that_cannot_use_the_primary_waits_for_its_replica(shop, database):
+    where = "select pg_is_in_recovery(), price from shop.prices"
+    wait_until("the replicas have the table", 30, lambda: all(node.sql(PRICE) == ("1",) for node in shop.replicas))
+    with shop.client(database, "") as client, Wire(shop.pooler.port, database="pgbouncer") as console:
+        assert client.sql(where) == [("t", "1")]
+        with shop.stalled():
+            price = shop.raise_price()
+            client.send(query(where))
+            wait_until("the read waits", 30, lambda: any(pool["cl_waiting"] == "1" for pool in console.table("show pools")))
+        assert client.rows() == [("t", price)]
