@@ -38,7 +38,6 @@ ReadVerdict verdict_of_reach(References references, Catalog& catalog) {
 ReadVerdict verdict_of_statement(std::string_view statement, Catalog& catalog) {
   std::optional<Source> source = read_query(statement.substr(0, statement.find('\0')));
   if (!source) return std::unexpected(NotRouted::not_a_query);
-  if ((source->behavior.kinds & trace::path) != 0) return std::unexpected(NotRouted::side_effects);
   add_parameter_types(source->references, statement);
   return verdict_of(source->behavior).and_then([&] {
     return verdict_of_reach(std::move(source->references), catalog);

@@ -11,8 +11,9 @@ namespace pgdba::pool {
 
 namespace {
 
+constexpr Micros kMemberIsSilent = 1s;
 // The second one applies while clients may import a snapshot from that member.
-constexpr Micros kLeaderIsSilent = 1s, kWaitForExporter = 5s;
+constexpr Micros kWaitForOwnReplica = 100ms, kWaitForExporter = 5s;
 constexpr Micros kCheckReplicaWaits = 1ms, kCheckSampleWaits = 10ms;
 
 std::string_view staleness_setting(const Client& client) {
@@ -65,8 +66,8 @@ bool ReadGate::continues_without_primary(Client& client) {
   if (since == 0 || now() < primary.upgrade_until) return false;
   const bool tolerant = client.read.staleness.count() > 0 && client.read.staleness == staleness_of(client);
   if (tolerant) {
-    const bool absent = is_held(primary, context_) || positions.sampling_fails() || over(since, now(), kLeaderIsSilent);
-    if (!absent || (primary.why == kSwitchover && !over(since, now(), kLeaderIsSilent))) return false;
+    const bool absent = is_held(primary, context_) || positions.sampling_fails() || over(since, now(), kMemberIsSilent);
+    if (!absent || (primary.why == kSwitchover && !over(since, now(), kMemberIsSilent))) return false;
   } else if (!database.reads_without_primary || !staleness_setting(client).empty() ||
              !over(since, now(), settings_.failover_hold_timeout)) {
     return false;
@@ -83,8 +84,9 @@ bool ReadGate::waits_for_candidate(Client& client) {
   Pool& pool = *client.pool;
   const bool exports = use<ReplicaReads>().exports_snapshot(pool, read.candidate);
   if (!exports && use<ReadPositions>().is_behind(read.candidate, pool)) return false;
-  if (read.behind_since == 0) read.behind_since = now();
-  if (!over(read.behind_since, now(), exports ? kWaitForExporter : kWaitForReplica)) return true;
+  const bool connects = use<ReadPositions>().is_connecting(read.candidate) && !over(read.since, now(), kMemberIsSilent);
+  if (read.behind_since == 0 || connects) read.behind_since = now();
+  if (!over(read.behind_since, now(), exports ? kWaitForExporter : kWaitForOwnReplica)) return true;
   use<ReadPositions>().mark_behind(read.candidate);
   return false;
 }

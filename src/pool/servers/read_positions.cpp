@@ -97,6 +97,11 @@ void ReadPositions::mark_behind(const std::string& member) {
   if (!std::exchange(replica.behind, true) && !samples_.empty()) replica.target = samples_.back().position;
 }
 
+bool ReadPositions::is_connecting(const std::string& member) const {
+  const Replica& replica = replicas_.at(member);
+  return replica.attempts == 0 && (replica.observer == nullptr || replica.observer->observer->queries == 0);
+}
+
 bool ReadPositions::is_behind(const std::string& member, Pool& asking) {
   const auto found = replicas_.find(member);
   if (found == replicas_.end() || !found->second.behind) return false;

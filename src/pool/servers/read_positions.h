@@ -44,6 +44,7 @@ class ReadPositions : Component<Observers>, ObserverOwner {
 
   // A read has waited for this replica in vain. It counts as behind until it has caught up.
   void mark_behind(const std::string& member);
+  [[nodiscard]] bool is_connecting(const std::string& member) const;  // its observer, for the first attempt
   bool is_behind(const std::string& member, Pool& asking);
   // Since when no sample could be taken; 0: none is outstanding.
   [[nodiscard]] TimePoint without_sample_since() const;
