@@ -234,8 +234,10 @@ void kill_everything(const Guarded& it) {
   pid_t postmaster = page.postmaster_pid.load();
   // Ended by itself it has been reaped, and its pid may be somebody else's by now.
   if (!postmaster_ended(page)) {
-    kill(postmaster, SIGKILL);
+    // An apply worker that outlives its postmaster stops waiting for standbys, and confirms rows to its publisher.
+    kill(postmaster, SIGSTOP);
     kill_children_of(postmaster, true);
+    kill(postmaster, SIGKILL);
   }
   learn_shm_id(it);
   int64_t spare_until = page.killing_since_ns.load() + kLoggerGrace;

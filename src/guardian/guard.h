@@ -38,7 +38,7 @@ void attend(const Guarded& it, pid_t postmaster);
 // Returns when the postmaster has ended, or must be killed.
 void watch(const Guarded& it);
 
-// SIGKILL: the postmaster first, then every descendant (of a stranger: every process of its data directory), until none is left and nothing is attached to the shared memory
+// Suspends the postmaster, and sends SIGKILL to its children, to it and to every other descendant (of a stranger: every process of its data directory), until none is left and nothing is attached to the shared memory
 // (G1). Returns only then. Afterwards removes what the dead postmaster left that would hinder the next start.
 void kill_everything(const Guarded& it);
 

@@ -177,7 +177,10 @@ std::vector<ProcessStat> signal_node(const NodeMark& mark, int signal) {
   std::vector<ProcessStat> reached;
   for (int round = 0; round < 20; ++round) {
     bool found_new = false;
-    for (const ProcessStat& process : find_node(mark)) {
+    const std::vector<ProcessStat> found = find_node(mark);
+    // None may react to the death of another: an apply worker would confirm rows that no standby has.
+    if (signal == SIGKILL) std::ranges::for_each(found, [](const ProcessStat& process) { send_signal(process.id, SIGSTOP); });
+    for (const ProcessStat& process : found) {
       bool known = std::ranges::any_of(reached, [&](const ProcessStat& other) { return other.id == process.id; });
       if (known || !send_signal(process.id, signal)) continue;
       reached.push_back(process);

@@ -117,9 +117,13 @@ void remove_own_socket_locks(const Layout& layout, const std::string& folders, u
 
 bool kill_unguarded(const Layout& layout) {
   auto file = read_postmaster_pid(layout);
-  if (auto postmaster = living_postmaster(layout)) ::kill(*postmaster, SIGKILL);
+  const auto postmaster = living_postmaster(layout);
+  if (postmaster) ::kill(*postmaster, SIGSTOP);  // it dies last, as under a guardian
   std::vector<pid_t> left = processes_in(layout.data_dir);
-  for (pid_t pid : left) ::kill(pid, SIGKILL);
+  for (pid_t pid : left) {
+    if (pid != postmaster) ::kill(pid, SIGKILL);
+  }
+  if (postmaster) ::kill(*postmaster, SIGKILL);
   // An unfinished copy can contain the postmaster.pid of its running source.
   if (!left.empty() || (file && shared_memory_in_use(file->shm_id) && !os::target_exists(layout.unusable_mark()))) return false;
   if (file) ::unlink(layout.postmaster_pid().c_str());

@@ -51,7 +51,7 @@ bool shared_memory_in_use(int shm_id);
 // postmaster that was killed and that nobody has reaped yet would keep the next one from its socket.
 void remove_own_socket_locks(const Layout& layout, const std::string& folders, uint16_t port);
 
-// SIGKILL to all that processes_in() finds, the postmaster first. True when nothing was left and the shared memory that
+// SIGKILL to all that processes_in() finds, the postmaster last. True when nothing was left and the shared memory that
 // postmaster.pid names is unused; then a stale postmaster.pid is removed too.
 bool kill_unguarded(const Layout& layout);
 
