@@ -24,6 +24,7 @@ Shell::Shell(World& world, Node& node) : world_(world), node_(node), life_(node.
   self.failsafe_consent = node.failsafe_consent;
   if (!world.plan.fresh || world.plan.backup_on >= 0 || world.etcd_was_replaced()) self.bootstrap_delay = 10s;  // as pgdba up, which knows whether its cluster is new
   self.has_replica_methods = self.has_no_leader_method = world.plan.seed % 2 == 0;
+  self.generated_config = world.plan.seed % 8 == 2;  // half of the clusters with a logical slot
   self.remove_data_on_rewind_failure = true;
   self.remove_data_on_diverged_timelines = true;
   core_ = world.plan.patroni_members.contains(node.index) ? make_patroni(node, self) : world.options.make_core(self, world.options.rules);

@@ -86,6 +86,7 @@ std::string summarize(const ha::Body& body) {
       {"sync_slots", "creating replication slots"},
       {"copy_slots", "copying replication slots"},
       {"tend_logical_slots", "creating logical replication slots"},
+      {"synchronize_subscriptions", "setting synchronous_commit = on for subscriptions"},
       {"exit", "stopping the agent"},
   };
   const auto found = kByName.find(ha::name_of(body));

@@ -24,8 +24,9 @@ constexpr Duration kBurst = 100ms;
 constexpr Duration kLookAround = 5s;
 constexpr int kMostStepsPerBurst = 400;
 
-ha::Self self_of(const conf::AgentSettings& settings, const std::string& run_id, const model::DynamicConfig& config) {
+ha::Self self_of(const conf::AgentSettings& settings, const std::string& run_id, const model::DynamicConfig& config, bool generated) {
   ha::Self self;
+  self.generated_config = generated;
   self.name = settings.name;
   self.run_id = run_id;
   self.bootstrap_config = config;
@@ -118,7 +119,7 @@ Task<int> Agent::run() {
   note_cluster();
   apply_start_settings();
   dynamic_.replace_defaults();
-  ha::Self self = self_of(settings_, run_id_, dynamic_.wanted());
+  ha::Self self = self_of(settings_, run_id_, dynamic_.wanted(), client_access_.generated());
   if (auto record = read_cluster_record(local_.settings().layout)) self.record = std::move(*record);
   self.failsafe_consent = failsafe_.load();
   core_.emplace(std::move(self));
@@ -366,7 +367,7 @@ void Agent::plan_restart(std::optional<PlannedRestart> plan) {
 }
 
 void Agent::publish_drain_tag(bool draining) {
-  ha::Self self = self_of(settings_, run_id_, dynamic_.wanted());
+  ha::Self self = self_of(settings_, run_id_, dynamic_.wanted(), client_access_.generated());
   if (draining) self.tags.other[wire::kDrainTag] = "true";
   core_->set_self(std::move(self));
   wake_.notify();
@@ -439,7 +440,7 @@ bool Agent::load_passwords() {
 void Agent::distribute_settings() {
   dynamic_.reload(settings_);
   local_.server().set_options(pg_settings(settings_));
-  if (core_) core_->set_self(self_of(settings_, run_id_, dynamic_.wanted()));
+  if (core_) core_->set_self(self_of(settings_, run_id_, dynamic_.wanted(), client_access_.generated()));
 }
 
 }  // namespace pgdba::agent

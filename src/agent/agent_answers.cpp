@@ -36,6 +36,7 @@ wire::NodeStatus Agent::status() const {
   in.conditions = conditions();
   in.situation = log_.state();
   in.config_revision = config_shown_;
+  in.generated_config = client_access_.generated();
   const wire::JsonValue backups = backups_.standing();
   wire::NodeStatus out = make_status(in);
   if (out.state == model::PgState::initdb && settings_.bootstrap.custom) {

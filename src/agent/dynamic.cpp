@@ -108,7 +108,7 @@ void Dynamic::set(const model::DynamicConfig& config, std::string json, bool pat
 pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) {
   pg::FileInputs inputs = file_inputs(settings_, in_force_, local_.install().version, warnings);
   inputs.standby_cluster = standby_.settings();
-  if (relays_feedback_) inputs.parameters["hot_standby_feedback"] = "on";
+  if (sends_feedback_) inputs.parameters["hot_standby_feedback"] = "on";
   wire::enforce_archive_settings(json_, local_.install().version, inputs.parameters);
   for (auto& role : inputs.roles) wire::enforce_archive_settings(json_, local_.install().version, role.second.parameters);
   access_problems_ = access_.apply(json_, inputs);
@@ -170,8 +170,12 @@ void Dynamic::take(const model::ClusterView& view) {
   if (!view.config) return;  // gone: what was in force stays, the leader writes it again
   update_standby_settings(view);
   const bool logical = std::ranges::any_of(view.config->value.slots, [](const auto& slot) { return slot.second.logical; });
-  const bool relays = logical && ha::relays_to_candidate(view, local_.settings().name);
-  if (std::exchange(relays_feedback_, relays) != relays) changed_.notify();
+  const bool published = view.status && !view.status->value.logical_slots.empty();
+  // PostgreSQL drops its own copy of a dropped slot only while the feedback is on.
+  const auto& answers = local_.reading().answers;
+  const bool synced = answers && answers->in_recovery && std::ranges::any_of(answers->slots, &model::Slot::synced);
+  const bool feedback = (logical || published || synced) && (settings_.tags.may_lead() || ha::relays_to_candidate(view, local_.settings().name));
+  if (std::exchange(sends_feedback_, feedback) != feedback) changed_.notify();
   const bool patroni = std::any_of(view.members.begin(), view.members.end(), [](const auto& m) { return !m.second.value.runs_pgdba(); });
   if (view.config_json == json_ && patroni == patroni_members_) {
     // Another value may have been there in between.

@@ -82,7 +82,7 @@ class Dynamic {
   uint64_t reloads_ = 0, computed_reloads_ = 0;
   std::string copied_;       // what patroni.dynamic.json holds
   bool patroni_members_ = false;
-  bool relays_feedback_ = false;  // for the logical slots of a member that streams through this one
+  bool sends_feedback_ = false;  // for the logical slots of this member, or of one that streams through it
   std::string adjusted_;     // the timings that the log has told of
   std::optional<pg::FileInputs> inputs_before_check_;
   model::Conditions refused_;

@@ -8,6 +8,7 @@
 #include "agent/encode.h"
 #include "agent/lock_proof.h"
 #include "net/log.h"
+#include "pg/sql/subscriptions.h"
 
 namespace pgdba::agent {
 
@@ -183,6 +184,9 @@ Task<ha::Completion> AgentHands::probe(ha::Body body) {
     auto found = co_await it_.local.find_starts(find->search);
     if (!found) co_return broken(found.error(), false);
     completion.starts = std::move(*found);
+  } else if (const auto* change = std::get_if<ha::SynchronizeSubscriptions>(&body)) {
+    auto done = co_await pg::synchronize_subscriptions(it_.local.server(), change->subscriptions, it_.loop.after(30s));
+    if (!done) co_return broken(done.error(), false);
   } else if (const auto* slots = std::get_if<ha::TendLogicalSlots>(&body)) {
     if (auto done = co_await it_.local.tend_logical_slots(*slots); !done) co_return broken(done.error(), false);
   } else if (const auto* keep = std::get_if<ha::KeepRecord>(&body)) {

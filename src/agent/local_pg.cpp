@@ -12,6 +12,7 @@
 #include "pg/datadir/marks.h"
 #include "pg/datadir/newcomer.h"
 #include "pg/server/processes.h"
+#include "pg/sql/logical_streams.h"
 #include "pg/sql/slots.h"
 #include "pg/wal/fork_segment.h"
 #include "pg/wal/history.h"
@@ -335,6 +336,8 @@ Task<Result<bool>> LocalPg::sync_slots(ha::SyncSlots wanted) {
   work.drop = std::move(wanted.drop);
   work.make = std::move(wanted.make);
   work.advance = std::move(wanted.advance);
+  work.adopt = std::move(wanted.adopt);
+  work.forget = std::move(wanted.forget);
   co_return as_bool(co_await pg::sync_slots(server_, std::move(work), loop_.after(kQuick)));
 }
 
@@ -372,8 +375,13 @@ Task<Result<bool>> LocalPg::stop(ha::StopPg wanted) {
   const bool fast = wanted.mode == ha::StopPg::Mode::fast;
   const auto mode = fast ? pg::Server::StopMode::fast : pg::Server::StopMode::immediate;
   if (fast && before_fast_stop) co_await before_fast_stop();
+  pg::LogicalSenders senders;
+  if (fast && reading_.answers && std::ranges::any_of(reading_.answers->slots, [](const model::Slot& slot) { return slot.kind.logical; }))
+    senders = co_await pg::find_logical_senders(server_, loop_.after(kReading));
+  net::Job ending = loop_.start(pg::end_logical_senders(loop_, std::move(senders)), "logical senders");
   const BootTime deadline = loop_.after(wanted.budget + kArchiving + kDying);
   auto stopped = co_await server_.stop(mode, wanted.budget, deadline, kArchiving);
+  co_await ending.stop();
   // After a planned stop the next question is where the shutdown record ends; without an answer the core asks again.
   if (stopped && fast && !server_.wal_end()) (void)co_await server_.measure_wal(loop_.after(kQuick));
   co_return as_bool(std::move(stopped));
@@ -465,7 +473,7 @@ Task<Result<bool>> LocalPg::perform(ha::Body body) {
     co_return as_bool(co_await pg::end_walsender(server_, a->pid, loop_.after(kQuick)));
   }
   if (const auto* a = std::get_if<ha::CopySlots>(&body)) {
-    co_return as_bool(co_await pg::copy_slots(server_, a->conn_url, a->names, loop_.after(kDying)));
+    co_return as_bool(co_await pg::copy_slots(server_, a->conn_url, a->names, a->undeclared, loop_.after(kDying)));
   }
   co_return fail(Errc::bug, fmt::format("{} is not an action of the local lane", name_of(body)));
 }

@@ -4,6 +4,7 @@
 #include <chrono>
 
 #include "base/text.h"
+#include "ha/slots/logical_slots.h"
 #include "model/replication_state.h"
 
 namespace pgdba::agent {
@@ -44,6 +45,26 @@ void describe_running(const model::PgAnswers& answers, wire::NodeStatus& status)
   }
   status.pending_restart_reason = answers.pending_restart;
   status.pending_restart = !answers.pending_restart.empty();
+}
+
+wire::LogicalReplication logical_replication(const StatusInput& in, const model::PgAnswers& answers) {
+  wire::LogicalReplication out{{}, answers.subscriptions};
+  for (const model::Slot& slot : answers.slots) {
+    if (!slot.kind.logical) continue;
+    wire::SlotConsumer consumer{slot.name, slot.kind.database, slot.lost ? "invalidated" : slot.active ? "active" : "inactive"};
+    if (!slot.lost && slot.confirmed.valid()) consumer.lag_bytes = lag_bytes(answers.flush_lsn, slot.confirmed);
+    if (in.cluster != nullptr && in.cluster->config) {
+      consumer.is_protected = in.generated_config && ha::is_protected(slot, in.cluster->config->value);
+      // The member keys refer to the published slot, which may be an earlier one of the same name.
+      const model::SlotDefinition* published = ha::published_definition(*in.cluster, slot.name);
+      for (const auto& [name, member] : in.cluster->members) {
+        if (published != nullptr && *published == slot.definition() && name != in.name && member.value.logical_slots.contains(slot.name))
+          consumer.copies.insert(name);
+      }
+    }
+    out.consumers.push_back(std::move(consumer));
+  }
+  return out;
 }
 
 // The restore_command of the cluster's own backups provides no WAL of the remote primary, so it does not count.
@@ -151,6 +172,7 @@ wire::NodeStatus make_status(const StatusInput& in) {
   own.cannot_reach_leader = in.standing.cannot_reach_leader;
   own.config_revision = in.config_revision;
   own.config_pending = in.cluster != nullptr && in.cluster->config && in.cluster->config->mod != in.config_revision;
+  if (pg.answers && !pg.answers->in_recovery) own.logical = logical_replication(in, *pg.answers);
   status.pgdba = own;
   if (status.role == model::Role::standby_leader) describe_remote_source(in, status);
   return status;

@@ -29,6 +29,7 @@ struct StatusInput {
   model::Conditions conditions;
   std::string situation;
   model::Revision config_revision = 0;
+  bool generated_config = false;  // see ha::Self
 };
 
 // Patroni's word for what PostgreSQL is doing; nullopt: it should be running but did not answer.

@@ -38,10 +38,12 @@ enum class PgFeature : uint8_t {
   restore_command_reload = 14,
   session_attrs_primary_standby = 14,  // values of libpq's target_session_attrs
   sql_function_bodies = 14,            // BEGIN ATOMIC and pg_get_function_sqlbody()
+  two_phase_slots = 14,
 
   archive_library = 15,
   database_collation_version = 15,
   pg_upgrade_no_sync = 15,
+  subscription_error_counts = 15,  // pg_stat_subscription_stats
   upgrade_keeps_tablespace_oids = 15,
 
   hba_include = 16,

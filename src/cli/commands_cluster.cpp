@@ -88,6 +88,9 @@ void add_move(CLI::App& group, Parsed& parsed, bool failover) {
   else
     command->add_flag("--terminate-clients", options->terminate_clients,
                       "Interrupt pooler transactions that would block the switchover");
+  if (!failover)
+    command->add_flag("--allow-slot-loss", options->allow_slot_loss,
+                      "Proceed even if the new leader has no copy of a logical replication slot");
   command->add_option("--timeout", options->timeout_s, "Seconds to wait for the new leader (default: 60)")
       ->check(CLI::Range(0.0, 1e6))->type_name("S");
   add_consent(*command, parsed);

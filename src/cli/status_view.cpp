@@ -6,7 +6,9 @@
 
 #include "base/text.h"
 #include "cli/etcd_view.h"
+#include "cli/logical_view.h"
 #include "cli/updates_view.h"
+#include "wire/action_checks.h"
 #include "wire/backup_plan.h"
 #include "wire/condition_json.h"
 #include "wire/etcd_json.h"
@@ -133,6 +135,8 @@ JsonValue status_json(const Deployment& deployment, const deploy::FullSight& ful
   if (full.quorum) out.set("etcd_quorum", etcd_quorum_json(*full.quorum));
   if (JsonValue figures = backups_of(sight); !figures.is_null()) out.set("backup", std::move(figures));
   if (JsonValue site = wire::site_status_of(sight); !site.is_null()) out.set("site", std::move(site));
+  const wire::LogicalReplication logical = wire::logical_replication_of(sight);
+  out.set("consumers", wire::consumers_json(logical)).set("subscriptions", wire::subscriptions_json(logical));
   if (sight.scheduled_switchover) {
     JsonValue scheduled;
     const auto& wanted = *sight.scheduled_switchover;
@@ -273,11 +277,15 @@ std::string status_text(const Terminal& terminal, const Deployment& deployment, 
   if (full.quorum) out += etcd_summary(*full.quorum) + "\n";
   if (const JsonValue site = wire::site_status_of(sight); !site.is_null()) out += wire::site_status_line(site) + "\n";
   out += backups_line(backups_of(sight));
+  out += logical_replication_text(wire::logical_replication_of(sight));
   if (!sight.versions.empty()) out += fmt::format("pgdba versions differ: {}\n", wire::describe_versions(sight.versions));
   if (full.programs) out += terminal.qualify(updates_text(*full.programs, target.flag()));
   if (!full.machine_unknown.empty()) out += fmt::format("could not inspect the containers: {}\n", full.machine_unknown);
   for (const auto& texts : {sight.problems(), sight.warnings()}) {
     for (const std::string& text : texts) out += terminal.tint(Tint::warn, "! " + text) + "\n";
+  }
+  if (model::has(sight.conditions, "direct_consumer")) {
+    if (const std::string url = deployment.urls(sight).pooler.libpq; !url.empty()) out += fmt::format("pooler URL for consumers: {}\n", url);
   }
   if (sight.scheduled_switchover && sight.scheduled_switchover->scheduled_at) {
     out += fmt::format("switchover scheduled at {}\n", format_utc(*sight.scheduled_switchover->scheduled_at));

@@ -23,6 +23,7 @@ Task<Result<net::Response>> Rest::send(Call call, BootTime deadline) {
   const bool polls_job = call.url.find(wire::kBackupJobs) != std::string::npos || call.url.find(wire::kUpgradePath) != std::string::npos;
   // Without this header, an error comes as an HTML page, also for a GET.
   request.headers.emplace_back("Content-Type", "application/json");
+  if (call.fresh) request.headers.emplace_back("Cache-Control", "no-cache");
   if (credentials_.user.empty() || (call.method == "GET" && !polls_job)) {
     auto response = co_await client_.request(*url, request, deadline);
     if (!response || response->status != 401 || !call.login || credentials_.user.empty()) co_return response;

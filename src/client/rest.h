@@ -18,6 +18,7 @@ struct Call {
   std::string method = "GET";
   std::string body = {};  // JSON
   bool login = false;     // of a GET: the address is registered, and receives the password if it asks for one
+  bool fresh = false;     // of GET /patroni: the agent queries PostgreSQL first
 };
 
 class Rest {

@@ -36,6 +36,8 @@ constexpr auto kKeys = std::to_array<PatroniKey>({
     {"failure_timeout", Cluster, Works, "pgdba extension: the replicas replace a primary that is silent for this long"},
     {"sole_standby_timeout", Cluster, Works,
      "pgdba extension: with two data servers, the primary commits alone after the other has been silent for this long"},
+    {"synchronous_subscriptions", Cluster, Works,
+     "pgdba extension: false leaves the synchronous_commit of [subscriptions](slots.md#subscriptions) unchanged"},
     {"pause", Cluster, Works, ""},
     {"check_timeline", Cluster, Works,
      "for asynchronous mode; synchronous elections always preserve acknowledged writes"},

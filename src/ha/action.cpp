@@ -43,6 +43,8 @@ std::string slots_text(const SyncSlots& a) {
   std::vector<std::string> parts;
   for (const std::string& name : a.drop) parts.push_back("-" + name);
   for (const std::string& name : a.make) parts.push_back("+" + name);
+  for (const std::string& name : a.adopt) parts.push_back("adopt " + name);
+  for (const std::string& name : a.forget) parts.push_back("forget " + name);
   for (const auto& [name, to] : a.advance) parts.push_back(fmt::format("{} to {}", name, format_lsn(to)));
   return fmt::format("{}", fmt::join(parts, " "));
 }
@@ -103,6 +105,7 @@ Lane lane_of(const Body& body) {
           [](const FindStarts&) { return Lane::probe; },
           [](const KeepRecord&) { return Lane::probe; },
           [](const TendLogicalSlots&) { return Lane::probe; },
+          [](const SynchronizeSubscriptions&) { return Lane::probe; },
           [](const Checkpoint&) { return Lane::probe; },  // takes as long as the disk wants: nothing waits behind it
           [](const auto&) { return Lane::local; },
       },
@@ -116,7 +119,7 @@ std::string_view name_of(const Body& body) {
       "ensure_pooler_auth", "clone", "rewind",          "record_timeline", "skip_timelines", "mark_novote", "clear_novote",   "probe_sync",
       "write_wal",   "end_walsender", "sync_slots",     "copy_slots", "set_deadline", "cancel_job", "answer",        "exit",                "probe_peer",
       "fetch_history", "tend_logical_slots", "keep_record", "attend_pg", "finish_recovery", "send_heartbeat", "request_consent", "ping_leader", "probe_link",
-      "find_starts", "discard_timelines", "end_recovery_conflict", "check_archive_end"};
+      "find_starts", "discard_timelines", "end_recovery_conflict", "check_archive_end", "synchronize_subscriptions"};
   static_assert(std::size(names) == std::variant_size_v<Body>);
   return names[body.index()];
 }

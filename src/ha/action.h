@@ -78,7 +78,7 @@ struct StartPg {
   bool as_primary = false;
 };
 struct StopPg {
-  enum class Mode { fast, immediate };            // immediate: the guardian kills (postmaster first, then every descendant)
+  enum class Mode { fast, immediate };            // immediate: the guardian kills the postmaster and every descendant
   Mode mode = Mode::immediate;
   Duration budget{};                              // fast only: then immediate
 };                                                // done when stopped, all dead (G1) and standby.signal is back
@@ -106,9 +106,14 @@ struct CheckArchiveEnd { model::Position replayed; };  // fails if the archive o
 struct WriteWal {};      // a little WAL, flushed, so that standbys have something to confirm (Y2), or a disk shows that it hangs
 struct EndWalsender { int pid; std::string why; };
 // Physical slots, and drops of any (ha/slots/slots.h): in this order.
-struct SyncSlots { std::vector<std::string> drop; std::set<std::string> make; std::map<std::string, Lsn> advance; };
+struct SyncSlots {
+  std::vector<std::string> drop;
+  std::set<std::string> make;
+  std::map<std::string, Lsn> advance;
+  std::set<std::string> adopt{}, forget{};  // these change only the record of the slots that pgdba manages
+};
 // Of a standby: stops it and puts the primary's logical slots into its data directory.
-struct CopySlots { std::set<std::string> names; std::string from; std::string conn_url; };
+struct CopySlots { std::set<std::string> names; std::string from; std::string conn_url; std::set<std::string> undeclared{}; };
 
 // ---- at once, in memory -------------------------------------------------------------------------------------------
 // The guardian's page. A deadline arms it; nullopt disarms (standby, pause). A paused primary keeps the other fields.
@@ -138,6 +143,7 @@ struct Checkpoint { bool before_hand_over = false; };
 struct FetchHistory { std::string from; std::string conn_url; Lsn next{}; };
 // Makes logical slots and advances them: takes as long as transactions last, or as there is WAL to decode.
 struct TendLogicalSlots { model::DeclaredSlots make; std::map<std::string, Lsn> advance; };
+struct SynchronizeSubscriptions { std::vector<model::Subscription> subscriptions; };  // sets synchronous_commit = on
 struct FindStarts { model::StartSearch search; };  // -> Completion::starts
 struct KeepRecord { model::ClusterRecord record; };  // fsynced, beside the data directory; the next agent gets it as Self::record
 
@@ -147,7 +153,8 @@ using Body = std::variant<GrantLease, KeepAlive, ProveLock, Txn, ReadCluster, Wr
                           ApplyConfig, StartPg, StopPg, Promote, Checkpoint, MeasureWal, InitDb, CreateUsers, EnsurePoolerAuth,
                           Clone, Rewind, RecordTimeline, SkipTimelines, MarkNovote, ClearNovote, ProbeSync, WriteWal, EndWalsender, SyncSlots, CopySlots,
                           SetDeadline, CancelJob, Answer, Exit, ProbePeer, FetchHistory, TendLogicalSlots, KeepRecord, AttendPg, FinishRecovery,
-                          SendHeartbeat, RequestConsent, PingLeader, ProbeLink, FindStarts, DiscardTimelines, EndRecoveryConflict, CheckArchiveEnd>;
+                          SendHeartbeat, RequestConsent, PingLeader, ProbeLink, FindStarts, DiscardTimelines, EndRecoveryConflict, CheckArchiveEnd,
+                          SynchronizeSubscriptions>;
 
 struct Action {
   ActionId id = 0;

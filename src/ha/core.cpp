@@ -83,8 +83,10 @@ bool Core::Impl::maintain(Step& step) {
   receive_requests(step);
   mixed.mark_term_as_ended(step);
   disk_recovery.publish_report(step);
-  member_key.publish(step, {promotion.in_progress(), !missing_wal.gone().empty(), rejoin.leaves_sync_set(),
-                            has_newer_data_than_etcd(step, disk), lost_or_rejected_timeline(step, disk)});
+  member_key.publish(step, {promotion.in_progress(), !missing_wal.gone().empty(),
+                            rejoin.leaves_sync_set() || slots.restart().leaves_sync_set(step.now),
+                            has_newer_data_than_etcd(step, disk), lost_or_rejected_timeline(step, disk),
+                            slots.restart().announced(step.now)});
   if (actions.exiting()) return false;
   if (const auto end = acknowledged_end(step); end && lock.is_owner(step) && !etcd.reset_at())
     disk.note_acknowledged(step, *end);

@@ -131,6 +131,7 @@ void lead(Parts& parts, Step& step) {
   if (parts.external.attach_guardian(step) || parts.switchover.restart_in_place(step) || parts.switchover.proceed(step))
     return;
   parts.switchover.finish_restart(step);
+  parts.subscriptions.maintain(step);
   parts.primary.lead(step);
 }
 
@@ -227,6 +228,9 @@ void follow(Parts& parts, Step& step) {
     if (key->value.state == State::stopped && current) return accept_offer(step, parts.eligibility, parts.acquisition);
     if (key->value.state == State::draining) step.observe(20ms);
   }
+  if (parts.slots.copy_during_restart(step,
+                                      parts.requests.restart_requested() && !parts.requests.stopped_for_restart()))
+    return;
   if (parts.requests.stop_standby_for_restart(step) || parts.server.restart_outgrown(step)) return;
   if (LocalServer::restart_for_archive(step)) return;
   parts.follower.replicate(step);

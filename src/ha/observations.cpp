@@ -78,6 +78,7 @@ void observe_completions(Parts& parts, Step& step) {
     parts.last_primary.completed(step, *finished);
     parts.lock.note_result(step, *finished);
     parts.slots.completed(step, *finished);
+    parts.subscriptions.completed(step, *finished);
     parts.replica_lease.completed(step, *finished);
     parts.failsafe.completed(*finished);
     parts.reacquisition.completed(step, *finished);

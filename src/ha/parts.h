@@ -48,6 +48,7 @@
 #include "ha/replica/unused_timelines.h"
 #include "ha/replica/wal_source.h"
 #include "ha/slots/slot_keeper.h"
+#include "ha/slots/subscriptions.h"
 #include "ha/standby_cluster/cluster_promotion.h"
 #include "ha/standby_cluster/remote_follower.h"
 #include "ha/standby_cluster/remote_primary.h"
@@ -87,6 +88,7 @@ struct Parts {
   LeaderLock lock{rules};
   ExternalServer external{lock};
   SlotKeeper slots{lock};
+  Subscriptions subscriptions;
   ReplicaLease replica_lease{lock};
   FailsafeLeader failsafe{lock, replica_lease, slots};
   FailsafeConsent consent{self.failsafe_consent};

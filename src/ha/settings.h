@@ -22,6 +22,7 @@ struct Self {
   model::DynamicConfig bootstrap_config;  // counts until etcd has shown a configuration
   std::optional<model::ClusterRecord> record;  // as an agent before this one has left it on the disk
   Duration failsafe_consent{};    // of a previous agent, which may still be in effect (F1)
+  bool generated_config = false;  // pgdba created this cluster, and wrote the configuration file
   bool may_bootstrap = true;      // a bootstrap section is configured
   bool custom_bootstrap = false;      // InitDb restores a backup
   bool has_replica_methods = false;   // Clone may restore a backup instead of copying its source

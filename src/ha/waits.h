@@ -107,6 +107,8 @@ inline constexpr Duration kLongestBackoff = 5min;
 inline constexpr Duration kStartAgain = 25ms;  // doubles with each start that fails
 inline constexpr Duration kStartAgainAtMost = 5s;
 inline constexpr Duration kEarlyCrash = 1s;  // a crash this soon after a start delays the next one, like a failed start
+inline constexpr Duration kRestartForSlots = 2min;  // then another standby may restart, although this one is not back
+inline constexpr Duration kFindSubscriptions = 800ms;  // so that a new one is synchronous within a second
 inline constexpr Duration kMakeSlotAgain = 5s;
 inline constexpr Duration kCopySlotsAgain = 30s;  // each attempt stops the standby
 

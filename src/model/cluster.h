@@ -109,8 +109,10 @@ struct Member {
   std::string lost_timeline;
   // Ours: failure_timeout is set, and this member implements the replica lease.
   bool grants_lease = false;
-  // Ours: the declared logical slots that this standby has.
+  // Ours: the logical slots of which this standby has a usable copy.
   std::set<std::string> logical_slots;
+  // Ours: this standby is about to restart to copy logical slots, or is restarting.
+  bool restarts_for_slots = false;
   // Ours: the child process whose crash recently stopped PostgreSQL; see LocalPg. nullopt: the agent does not report crashes.
   std::optional<int> crashed_pid{};
   [[nodiscard]] bool runs_pgdba() const { return !pgdba_version.empty(); }
@@ -138,6 +140,8 @@ struct Status {
   std::map<std::string, Lsn> slots;
   std::vector<std::string> retain_slots;
   RecordedPositions positions{};  // ours
+  std::map<std::string, SlotDefinition> logical_slots{};  // ours: those of the primary that standbys keep a copy of
+  std::set<std::string> lost_slots{};  // ours: declared logical slots that must not be created again
   bool operator==(const Status&) const = default;
 };
 

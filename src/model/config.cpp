@@ -10,7 +10,8 @@ bool DynamicConfig::operator==(const DynamicConfig& o) const {
     return std::tie(c.timings.ttl, c.timings.loop_wait, c.timings.retry_timeout, c.maximum_lag_on_failover,
                     c.maximum_lag_on_syncnode, c.max_timelines_history, c.primary_start_timeout, c.primary_stop_timeout,
                     c.synchronous_mode, c.synchronous_mode_strict, c.synchronous_node_count, c.failure_timeout, c.failsafe_mode, c.pause,
-                    c.sole_standby_timeout, c.check_timeline, c.member_slots_ttl, c.standby_cluster, c.site, c.primary_race_backoff, c.slots, c.ignore_slots, c.postgresql);
+                    c.sole_standby_timeout, c.check_timeline, c.member_slots_ttl, c.standby_cluster, c.site, c.primary_race_backoff, c.slots, c.ignore_slots, c.postgresql,
+                    c.synchronous_subscriptions);
   };
   return key(*this) == key(o);
 }

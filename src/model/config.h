@@ -54,6 +54,7 @@ struct DynamicConfig {
   int synchronous_node_count = 1;
   Duration failure_timeout{};  // of the replica lease; zero: off
   Duration sole_standby_timeout{};  // with two data servers: the silence after which the primary commits alone; zero: ttl
+  bool synchronous_subscriptions = true;  // the leader of a cluster that pgdba created sets their synchronous_commit
   bool failsafe_mode = false;
   bool pause = false;
   bool check_timeline = false;

@@ -16,6 +16,7 @@
 #include "model/cluster.h"
 #include "model/newcomer.h"
 #include "model/slots.h"
+#include "model/subscription.h"
 
 namespace pgdba::model {
 
@@ -93,6 +94,7 @@ struct PgConfig {
   // PostgreSQL reveals the end of the archive only by waiting for the rest of wal_retrieve_retry_interval, which a slow restore_command exceeds.
   bool long_retry_interval = false;
   std::string starts{};          // pgdba.starts; empty except on a primary that accepts clients
+  std::string standby_slots{};   // synchronized_standby_slots; likewise
   bool operator==(const PgConfig&) const = default;
 };
 
@@ -124,6 +126,9 @@ struct PgAnswers {
   std::string frozen_nonce;
   std::vector<ReplicationRow> replication;
   std::vector<Slot> slots;
+  std::set<std::string> vanished_slots;     // recorded as made or adopted, but not among `slots`
+  bool syncs_slots = false;                 // sync_replication_slots is on
+  std::vector<Subscription> subscriptions;  // of a primary
   // Standby: nothing more to read was found here, in the archive or at the upstream, since it came to `flush_lsn`.
   bool starved = false;
   bool recovery_active = false;   // the startup process is not in the interval between two attempts to find WAL

@@ -13,7 +13,7 @@ inline std::string protected_name(std::string_view name) {
   return std::string(name) + "_as_written_by_the_agent_which_no_role_or_database_can_override";
 }
 
-// An SQL expression for pgdba.term, pgdba.ha_config or pgdba.starts.
+// An SQL expression for pgdba.term, pgdba.ha_config, pgdba.starts or pgdba.standby_slots.
 inline std::string published_setting(std::string_view name) {
   return "pg_catalog.current_setting('" + protected_name(name) + "',true)";
 }

@@ -1,6 +1,7 @@
 // Replication slots: as PostgreSQL shows them, and as the dynamic configuration declares them.
 #pragma once
 
+#include <cstdint>
 #include <map>
 #include <optional>
 #include <string>
@@ -19,6 +20,15 @@ struct SlotKind {
   bool operator==(const SlotKind&) const = default;
 };
 
+// What a copy of a logical slot must have in common with the original. The OID outlasts a rename of the database.
+struct SlotDefinition {
+  uint32_t database_oid = 0;
+  std::string plugin;
+  bool two_phase = false;
+  bool failover = false;
+  bool operator==(const SlotDefinition&) const = default;
+};
+
 // A row of pg_replication_slots.
 struct Slot {
   std::string name;
@@ -29,10 +39,15 @@ struct Slot {
   bool synced = false;      // PostgreSQL's own copy of a slot of the primary
   bool holds_rows = false;  // vacuum waits for it (xmin or catalog_xmin)
   bool made = false;        // created by pgdba, according to the record beside the data directory
-  Lsn restart;              // WAL is kept from here on; 0: none
-  Lsn confirmed;            // logical: what its reader has confirmed
+  bool adopted = false;     // a consumer's own slot, or a copy of one, according to the same record
+  bool direct = false;      // its consumer streams, and nothing keeps it behind the synchronous standbys
+  bool two_phase = false;
+  uint32_t database_oid = 0;
+  Lsn restart;    // WAL is kept from here on; 0: none
+  Lsn confirmed;  // logical: what its reader has confirmed
   // From where on its reader wants to go on.
   [[nodiscard]] Lsn position() const { return kind.logical ? confirmed : restart; }
+  [[nodiscard]] SlotDefinition definition() const { return {database_oid, kind.plugin, two_phase, kind.failover}; }
   bool operator==(const Slot&) const = default;
 };
 

@@ -8,7 +8,7 @@
 namespace pgdba::ops {
 
 // Fails with the figures if a switchover or failover would be unsafe. A member that has just rejoined streams shortly
-// before it becomes synchronous, so that case waits instead.
+// before it becomes synchronous, so that case waits instead. So does a candidate without a copy of a logical slot.
 Outcome<void> check_safe_soon(ClusterAction& action, const MoveOptions& options);
 
 // Requests a switchover or failover, waits until there is a new leader and the old one follows it, and returns the new

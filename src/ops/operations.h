@@ -28,6 +28,7 @@ struct MoveOptions {  // switchover and failover
   bool failover = false;
   std::string candidate;
   bool allow_data_loss = false;
+  bool allow_slot_loss = false;
   bool terminate_clients = false;
   double timeout_s = 60;
 };

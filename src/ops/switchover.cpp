@@ -17,11 +17,32 @@ wire::Action action_of(const MoveOptions& options) {
   wire::Action out{options.failover ? wire::Action::Kind::failover : wire::Action::Kind::switchover};
   if (!options.candidate.empty()) out.members = {options.candidate};
   out.force = options.allow_data_loss;
+  out.allows_slot_loss = options.allow_slot_loss;
   return out;
 }
 
 Outcome<void> check_safe(const ClusterAction& action, const MoveOptions& options) {
   return action.check(action_of(options)).transform([](const model::Conditions&) {});
+}
+
+// The leader's last observation can be a second old, and lack a slot that a script has just created.
+void refresh_leader_status(ClusterAction& action) {
+  const auto leader = std::ranges::find(action.before.members, action.before.leader, &MemberSight::name);
+  if (leader == action.before.members.end() || !leader->status || !leader->status->pgdba) return;
+  const auto answer = action.rest.call({.url = leader->endpoint + "/patroni", .fresh = true}, client::kSlowMemberTimeout);
+  if (!answer) return;
+  if (const auto status = wire::parse_status_answer(answer->body); status && status->pgdba) leader->status->pgdba->logical = status->pgdba->logical;
+}
+
+// A standby restarts to copy a slot, so any other refusal may be temporary as well.
+void await_slot_copies(ClusterAction& action, const MoveOptions& options) {
+  const auto is_ready = [&](const Sight& sight) {
+    action.before = sight;
+    return check_safe(action, options).has_value() || !sight.leader_answers;
+  };
+  const double seconds = std::min(options.timeout_s, 30.0);
+  action.progress().say(fmt::format("waiting for a copy of the logical replication slots (up to {:g} s)", seconds));
+  (void)action.wait_until(is_ready, action.context.loop.after(from_seconds(seconds)));
 }
 
 // The member's message is quoted only if it reports a failure: it can report success as soon as the lock has moved,
@@ -61,6 +82,11 @@ Outcome<void> check_safe_soon(ClusterAction& action, const MoveOptions& options)
       return (options.candidate.empty() || member.name == options.candidate) && sight.soon_in_sync(member);
     });
   };
+  if (!options.failover) refresh_leader_status(action);
+  if (wire::awaits_slot_copy(action.before, action_of(options))) {
+    await_slot_copies(action, options);
+    return check_safe(action, options);
+  }
   auto safe = check_safe(action, options);
   if (safe || options.failover || !action.before.leader || !coming(action.before)) return safe;
   (void)action.wait_until(

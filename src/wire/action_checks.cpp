@@ -72,6 +72,12 @@ bool pause_prevents_election(const Sight& status) {
   return leader == nullptr || leader->stays_stopped_in_pause();
 }
 
+Refusal refuse_slot_loss(const Sight& status, const Action& action, const MemberSight& candidate) {
+  if (action.kind != Action::Kind::switchover || action.allows_slot_loss) return std::nullopt;
+  const std::string slot = logical_replication_of(status).slot_missing_on(candidate.name);
+  return slot.empty() ? Refusal() : condition("would_lose_slot", candidate.name, slot);
+}
+
 Refusal refuse_candidate(const Sight& status, const Action& action, const MemberSight& candidate) {
   const bool failover = action.kind == Action::Kind::failover;
   if (status.leader == candidate.name) return condition("already_leader", candidate.name);
@@ -81,7 +87,7 @@ Refusal refuse_candidate(const Sight& status, const Action& action, const Member
   const bool outside = is_outside_sync_set(status, candidate);
   if (!failover) {
     // A cascaded candidate connects to the leader and receives all WAL before it takes over.
-    if (!outside || !model::replicates_from(candidate.tags).empty()) return std::nullopt;
+    if (!outside || !model::replicates_from(candidate.tags).empty()) return refuse_slot_loss(status, action, candidate);
     return condition("candidate_not_synchronous", candidate.name);
   }
   if (outside) {
@@ -97,13 +103,19 @@ Refusal refuse_leader_change(const Sight& status, const Action& action) {
   if (action.kind == Action::Kind::switchover && !status.leader) return condition("switchover_without_leader");
   if (!action.members.empty()) return refuse_candidate(status, action, *status.find(action.members.front()));
   std::vector<std::string> reasons;
+  Refusal slot_loss;
   for (const MemberSight& member : status.members) {
     if (member.name == status.leader) continue;
     std::string why = objection(status, member);
     if (why.empty() && is_outside_sync_set(status, member)) why = member.name + " is not in the synchronous set";
-    if (why.empty()) return std::nullopt;
-    reasons.push_back(why);
+    if (!why.empty()) {
+      reasons.push_back(why);
+      continue;
+    }
+    slot_loss = refuse_slot_loss(status, action, member);
+    if (!slot_loss) return std::nullopt;
   }
+  if (slot_loss) return slot_loss;
   return condition("no_candidate", reasons.empty() ? "there are no other members" : join(reasons, "; "));
 }
 
@@ -242,6 +254,23 @@ ActionVerdict check_action(const Sight& status, const Action& action) {
     case Action::Kind::pause: break;
   }
   return out;
+}
+
+bool awaits_slot_copy(const Sight& status, const Action& action) {
+  bool awaited = false;
+  for (const MemberSight& member : status.members) {
+    const bool named = action.members.empty() || action.members.front() == member.name;
+    if (!named || member.name == status.leader || !member.tags.may_lead()) continue;
+    if (!refuse_slot_loss(status, action, member)) return false;
+    awaited = true;
+  }
+  return awaited;
+}
+
+LogicalReplication logical_replication_of(const Sight& status) {
+  const MemberSight* leader = status.leader_sight();
+  const bool reports = leader != nullptr && leader->status && leader->status->pgdba;
+  return reports ? leader->status->pgdba->logical : LogicalReplication();
 }
 
 bool empties_unlogged_tables(const Sight& status, const Action& action) {

@@ -34,6 +34,8 @@ struct Action {
   std::optional<Result<std::vector<std::string>>> unlogged_tables{};  // on the leader, as DATABASE.TABLE
   bool etcd_is_reachable = false;                                     // known to be, by the members
   std::vector<std::string> setting_errors{};                          // with which the members would not start
+
+  bool allows_slot_loss = false;  // switchover: also to a member without a copy of a protected logical slot
 };
 std::optional<Action::Kind> parse_action_kind(std::string_view text);
 
@@ -43,6 +45,10 @@ struct ActionVerdict {
 };
 ActionVerdict check_action(const Sight& status, const Action& action);
 
+// Whether a switchover has to wait until its candidate, or any possible one, has a copy of each protected logical slot.
+bool awaits_slot_copy(const Sight& status, const Action& action);
+// The logical slots and subscriptions that the leader reports.
+LogicalReplication logical_replication_of(const Sight& status);
 // Whether the caller has to look up Action::unlogged_tables.
 bool empties_unlogged_tables(const Sight& status, const Action& action);
 // Whether the member runs as a primary without the leader lock, which is possible while the cluster is paused.

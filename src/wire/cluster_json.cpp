@@ -7,6 +7,7 @@
 #include "wire/json_tools.h"
 #include "wire/member_parts.h"
 #include "wire/moment.h"
+#include "wire/slots_json.h"
 
 namespace pgdba::wire {
 
@@ -80,6 +81,7 @@ Result<Member> parse_member(std::string_view text) {
   m.grants_lease = true_of(*object, "pgdba_grants_lease");
   if (auto pid = integer_of(*object, "pgdba_crashed_pid")) m.crashed_pid = static_cast<int>(*pid);
   m.lacks_wal = true_of(*object, "pgdba_lacks_wal");
+  m.restarts_for_slots = true_of(*object, "pgdba_restarts_for_slots");
   m.etcd_reset = true_of(*object, "pgdba_etcd_reset");
   m.lost_timeline = text_of(*object, "pgdba_lost_timeline").value_or("");
   if (const js::value* names = find(*object, "pgdba_logical_slots"); names && names->is_array()) {
@@ -113,6 +115,7 @@ std::string format_member(const Member& m) {
   if (m.grants_lease) w.boolean("pgdba_grants_lease", true);
   if (m.crashed_pid) w.integer("pgdba_crashed_pid", *m.crashed_pid);
   if (m.lacks_wal) w.boolean("pgdba_lacks_wal", true);
+  if (m.restarts_for_slots) w.boolean("pgdba_restarts_for_slots", true);
   if (m.etcd_reset) w.boolean("pgdba_etcd_reset", true);
   if (!m.lost_timeline.empty()) w.text("pgdba_lost_timeline", m.lost_timeline);
   if (!m.logical_slots.empty()) {
@@ -191,6 +194,7 @@ Result<model::Status> parse_status(std::string_view text) {
       if (auto lsn = lsn_of(member.value())) status.positions.members[std::string(member.key().data(), member.key().size())] = *lsn;
     }
   }
+  read_logical_slots(*object, status);
   return status;
 }
 
@@ -207,6 +211,7 @@ std::string format_status(const model::Status& status) {
     for (const std::string& name : status.retain_slots) w.text(name);
     w.end_array();
   }
+  write_logical_slots(w, status);
   if (status.positions != model::RecordedPositions{}) {
     w.integer("pgdba_term", status.positions.term).key("pgdba_positions").begin_object();
     for (const auto& [name, lsn] : status.positions.members) w.unsigned_integer(name, lsn.bytes);

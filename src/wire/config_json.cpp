@@ -239,6 +239,7 @@ ConfigReading read_object(const js::object& object, const DynamicConfig& base) {
     c.failure_timeout = base.failure_timeout;
   }
   f.seconds({"sole_standby_timeout"}, c.sole_standby_timeout, base.sole_standby_timeout, 0s);
+  f.boolean("synchronous_subscriptions", c.synchronous_subscriptions, base.synchronous_subscriptions);
   f.boolean("failsafe_mode", c.failsafe_mode, base.failsafe_mode);
   f.boolean("pause", c.pause, base.pause);
   f.boolean("check_timeline", c.check_timeline, base.check_timeline);

@@ -1,5 +1,5 @@
-// The shared advisory lock that the pooler takes in each logical replication session. The agent finds it in pg_locks, and
-// so distinguishes a consumer that the pooler protects from one that is connected directly.
+// The shared advisory lock that the pooler takes in each logical replication session. The agent finds it in pg_locks,
+// and so distinguishes a consumer that the pooler protects from one that is connected directly.
 #pragma once
 
 #include <cstdint>

@@ -98,9 +98,14 @@ void write_conditions(JsonWriter& w, const model::Conditions& conditions) {
   write_texts("warnings", Severity::note, Severity::warning);
 }
 
+JsonValue list_of(const js::object& object, std::string_view name) {
+  const js::array* list = array_of(object, name);
+  return list != nullptr ? parse_json_value(js::serialize(*list)).value_or(JsonValue()) : JsonValue();
+}
+
 // An agent without codes has only the texts.
 model::Conditions conditions_of(const js::object& object) {
-  if (const js::array* coded = array_of(object, "conditions")) return parse_conditions(parse_json_value(js::serialize(*coded)).value_or(JsonValue()));
+  if (array_of(object, "conditions") != nullptr) return parse_conditions(list_of(object, "conditions"));
   model::Conditions out;
   for (const auto& [name, severity] : {std::pair("problems", model::Severity::problem), std::pair("warnings", model::Severity::warning)}) {
     const js::array* texts = array_of(object, name);
@@ -150,6 +155,8 @@ void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
   }
   if (p.certificate_end) w.integer("certificate_end", *p.certificate_end);
   if (p.authority_end) w.integer("authority_end", *p.authority_end);
+  if (!p.logical.consumers.empty()) write_json_value(w.key("consumers"), consumers_json(p.logical));
+  if (!p.logical.subscriptions.empty()) write_json_value(w.key("subscriptions"), subscriptions_json(p.logical));
   write_conditions(w, p.conditions);
   w.end_object();
 }
@@ -203,6 +210,7 @@ std::optional<PgdbaStatus> pgdba_of(const js::object& parent) {
   }
   p.certificate_end = integer_of(*object, "certificate_end");
   p.authority_end = integer_of(*object, "authority_end");
+  p.logical = parse_logical_replication(list_of(*object, "consumers"), list_of(*object, "subscriptions"));
   p.conditions = conditions_of(*object);
   return p;
 }

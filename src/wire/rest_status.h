@@ -19,6 +19,7 @@
 #include "model/condition.h"
 #include "model/names.h"
 #include "wire/data_flow.h"
+#include "wire/logical_replication.h"
 
 namespace pgdba::wire {
 
@@ -99,6 +100,7 @@ struct PgdbaStatus {
   std::optional<DataFlow> flow{};           // absent: PostgreSQL did not answer
   std::vector<Disk> disks{};                // each once, that of the data first
   std::optional<int64_t> certificate_end{}, authority_end{};  // of the REST API, in seconds since 1970
+  LogicalReplication logical{};             // of a primary
   bool operator==(const PgdbaStatus&) const = default;
 };
 

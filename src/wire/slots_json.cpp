@@ -97,4 +97,37 @@ void read_slots(const js::object& config, model::DynamicConfig& out, std::vector
   }
 }
 
+void read_logical_slots(const js::object& key, model::Status& out) {
+  if (const js::object* slots = object_of(key, "pgdba_logical_slots")) {
+    for (const js::key_value_pair& item : *slots) {
+      const std::string name(item.key().data(), item.key().size());
+      const js::object* slot = item.value().if_object();
+      if (slot == nullptr || !is_slot_name(name)) continue;
+      out.logical_slots[name] = {static_cast<uint32_t>(integer_of(*slot, "database_oid").value_or(0)),
+                                 text_of(*slot, "plugin").value_or(""), true_of(*slot, "two_phase"),
+                                 true_of(*slot, "failover")};
+    }
+  }
+  if (const js::array* names = array_of(key, "pgdba_lost_slots")) {
+    for (const js::value& name : *names) {
+      if (name.is_string()) out.lost_slots.emplace(view(name.get_string()));
+    }
+  }
+}
+
+void write_logical_slots(JsonWriter& writer, const model::Status& status) {
+  if (!status.logical_slots.empty()) {
+    writer.key("pgdba_logical_slots").begin_object();
+    for (const auto& [name, slot] : status.logical_slots) {
+      writer.key(name).begin_object().unsigned_integer("database_oid", slot.database_oid).text("plugin", slot.plugin);
+      writer.boolean("two_phase", slot.two_phase).boolean("failover", slot.failover).end_object();
+    }
+    writer.end_object();
+  }
+  if (status.lost_slots.empty()) return;
+  writer.key("pgdba_lost_slots").begin_array();
+  for (const std::string& name : status.lost_slots) writer.text(name);
+  writer.end_array();
+}
+
 }  // namespace pgdba::wire

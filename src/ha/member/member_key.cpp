@@ -7,8 +7,8 @@
 #include "ha/member/requests.h"
 #include "ha/primary/tenure.h"
 #include "ha/replica/wal_source.h"
+#include "ha/slots/logical_slots.h"
 #include "ha/slots/slot_keeper.h"
-#include "ha/slots/slot_schedule.h"
 #include "ha/waits.h"
 #include "model/replication_state.h"
 
@@ -114,13 +114,14 @@ model::Member MemberKey::current_value(const Step& step, const Progress& progres
   if (step.is_standby()) {
     if (step.answers().wal_exhausted) m.xlog_location = m.receive_lsn = step.answers().flush_lsn;
     m.replay_lsn = step.answers().replay_lsn;
-    m.logical_slots = declared_logical_slots(slots_input(step, false));
+    m.logical_slots = usable_copies(slots_input(step, false));
     m.replication_state = model::replication_state(pg);
   }
   m.pause = step.config().pause;
   m.grants_lease = step.config().failure_timeout > Duration{};
   m.crashed_pid = step.now < crash_reported_until_ ? crashed_pid_ : 0;
   m.lacks_wal = progress.lacks_wal;
+  m.restarts_for_slots = progress.restarts_for_slots;
   m.etcd_reset = etcd_.reset_at() || progress.has_newer_data_than_etcd;
   m.lost_timeline = progress.lost_timeline;
   // In strict mode, a former primary that shuts down stays a voter, as it does after a crash. It may have the only

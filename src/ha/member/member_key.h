@@ -25,6 +25,7 @@ class MemberKey {
     bool leaves_sync_set = false;  // before the data is replaced (W9)
     bool has_newer_data_than_etcd = false;
     std::string lost_timeline;
+    bool restarts_for_slots = false;
   };
 
   MemberKey(const EtcdTracker& etcd, const LeaderLock& lock, const Tenure& tenure, const Requests& requests)

@@ -7,7 +7,7 @@
 namespace pgdba::ha {
 
 void Requests::completed(Step& step, const Finished& finished) {
-  if (finished.is<StopPg>() && finished.ok() && restart_) stopped_for_restart_ = true;
+  if ((finished.is<StopPg>() || finished.is<CopySlots>()) && finished.ok() && restart_) stopped_for_restart_ = true;
   if (!finished.is<StartPg>() || finished.dropped() || (!restart_ && !starting_restart_)) return;
   // Also without a stop: the server may have been unable to start before the request.
   if (!finished.ok()) return fail_restart(step, finished.done.text);

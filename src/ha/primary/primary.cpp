@@ -9,6 +9,7 @@
 #include "ha/replica/missing_wal.h"
 #include "ha/replica/topology.h"
 #include "ha/slots/slot_keeper.h"
+#include "ha/slots/standby_slots.h"
 #include "ha/step/postgres.h"
 #include "ha/sync/standby_streams.h"
 #include "ha/sync/sync.h"
@@ -62,12 +63,17 @@ void Primary::apply_config(Step& step) {
   sync_.adjust(step, want.sync_names);
   const bool names_change = names_as_on_disk && want.sync_names != step.pg().on_disk.sync_names;
   decide_admission(step, ready, want);
+  // A server that was started outside pgdba gets it with its next restart.
+  const bool has_consumers = !want.gate_closed && !step.pg().newcomer.started_elsewhere;
+  want.standby_slots = has_consumers ? synchronized_standby_slots(step.answers(), want.sync_names, step.config()) : "";
   if (has_config(step, want)) return;
   step.observe(20ms);
   if (!ready) return;
   if (names_change) sync_.note_new_names(loaded.sync_names, want.sync_names);
+  const bool slots_change = step.admits_clients() && want.standby_slots != loaded.standby_slots;
   step.emit(ApplyConfig{want}, names_change       ? "synchronous_standby_names"
                                : want.gate_closed ? "leader"
+                               : slots_change     ? "synchronized_standby_slots"
                                                   : "ready for clients");
   if (names_change) step.emit(WriteWal{}, "confirming the new synchronous_standby_names");
 }

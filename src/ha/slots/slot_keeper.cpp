@@ -6,17 +6,38 @@
 #include <utility>
 
 #include "ha/lock/leader_lock.h"
+#include "ha/slots/logical_slots.h"
 #include "ha/step/keys.h"
 #include "ha/step/recorded_positions.h"
+#include "ha/sync/standby_streams.h"
 #include "ha/waits.h"
 
 namespace pgdba::ha {
 
 using model::KeyKind;
 
+namespace {
+
+// Whether any slot other than the members' needs attention. Otherwise, some work of each step is skipped.
+bool has_user_slots(const Step& step) {
+  const auto& status = step.keys().status;
+  return !step.config().slots.empty() ||
+         (status && !(status->value.logical_slots.empty() && status->value.lost_slots.empty())) ||
+         std::ranges::any_of(step.answers().slots, [](const model::Slot& slot) { return slot.kind.logical; });
+}
+
+bool can_copy_slots(const Step& step) {
+  return step.member(step.leader_name()) != nullptr && !step.pg().novote;
+}
+
+}  // namespace
+
 SlotsInput slots_input(const Step& step, bool leads) {
-  return {step.self.name, leads,          step.self.tags.may_lead(), step.config().pause, &step.keys(),
-          &step.config(), &step.answers()};
+  SlotsInput in{step.self.name, leads,          step.self.tags.may_lead(), step.config().pause, &step.keys(),
+                &step.config(), &step.answers()};
+  in.adopts = step.self.generated_config;
+  if (leads) in.replicated = flushed_by_sync_standbys(step);
+  return in;
 }
 
 void SlotKeeper::completed(const Step& step, const Finished& finished) {
@@ -29,9 +50,15 @@ void SlotKeeper::warn(Step& step) const {
     for (model::Condition& warning : Slots::warnings(slots_input(step, lock_.is_owner(step))))
       step.report(std::move(warning));
   }
-  if (step.is_standby() && !step.config().slots.empty()) {
-    for (const std::string& name : planner_.plan(slots_input(step, lock_.is_owner(step))).copy)
-      step.report("slot_not_copied", name);
+  if (step.running() && has_user_slots(step)) {
+    const SlotsInput in = slots_input(step, lock_.is_owner(step));
+    const SlotsPlan plan = planner_.plan(in);
+    for (const std::string& name : plan.not_copied) step.report("slot_not_copied", name);
+    for (const std::string& name : plan.left_behind) step.report("slot_left_behind", name);
+    if (needed_for_commits_ && !plan.copy.empty()) step.report("slot_copy_needs_restart", step.self.name);
+    for (const model::Slot& slot : step.answers().slots) {
+      if (slot.direct && in.replicated && !is_table_sync_slot(slot)) step.report("direct_consumer", slot.name);
+    }
   }
   if (!problem_.empty()) step.report("slot_missing", problem_);
 }
@@ -53,31 +80,59 @@ bool SlotKeeper::maintain(Step& step, bool leads) {
   if (!step.running()) return false;
   const SlotsInput in = slots_input(step, leads);
   if (leads) planner_.note_members(in, step.now, lock_.held_since());
-  if (leads && !step.config().slots.empty()) {
+  if (leads && has_user_slots(step)) {
     const bool urgent = publication_.is_urgent(in, planner_.status(in), step.pg().measured_at);
     if (urgent && step.now >= status_at_ + waits::kRetry) status_at_ = {};
   }
   SlotsPlan plan = planner_.plan(in);
   if (copy_logical_slots(step, in, plan)) return true;
   tend_logical_slots(step, plan);
-  if (plan.drop.empty() && plan.make.empty() && plan.advance.empty()) return false;
+  if (plan.drop.empty() && plan.make.empty() && plan.advance.empty() && plan.adopt.empty() && plan.forget.empty())
+    return false;
   BootTime next = synced_at_ + (plan.make.empty() ? waits::kRetry : waits::kRetrySoon);
   if (leads && plan.make.empty()) next = std::max(next, lock_.held_since() + waits::kClientsReturn);
   if (step.waits_until(next)) return false;
   synced_at_ = step.now;
-  step.emit(SyncSlots{std::move(plan.drop), std::move(plan.make), std::move(plan.advance)},
+  step.emit(SyncSlots{std::move(plan.drop), std::move(plan.make), std::move(plan.advance), std::move(plan.adopt),
+                      std::move(plan.forget)},
             "retaining WAL for other members and for configured slots");
   return true;
 }
 
 bool SlotKeeper::copy_logical_slots(Step& step, const SlotsInput& in, const SlotsPlan& plan) {
   const auto turn = copy_turn_.due(in, plan.copy, step.now);
-  const model::Member* leader = step.member(step.leader_name());
-  if (!turn || step.waits_until(*turn) || leader == nullptr || step.pg().novote) return false;
-  copy_turn_.attempted(step.now);
-  step.emit(CopySlots{plan.copy, step.leader_name(), leader->conn_url},
-            "configured logical slots are missing on this standby");
+  if (!turn || step.waits_until(*turn) || !can_copy_slots(step)) {
+    restart_.withdraw();
+    needed_for_commits_ = false;
+    return false;
+  }
+  if (in.adopts) {
+    if (!step.dcs_ready()) return false;
+    const SlotRestart::Verdict verdict = restart_.request(in, step.now);
+    needed_for_commits_ = verdict == SlotRestart::Verdict::needed_for_commits;
+    if (verdict == SlotRestart::Verdict::wait) step.wake(step.now + waits::kRetrySoon);
+    if (verdict != SlotRestart::Verdict::proceed) return false;
+  }
+  request_copy(step, plan);
   return true;
+}
+
+bool SlotKeeper::copy_during_restart(Step& step, bool restart_requested) {
+  if (!restart_requested) copied_for_restart_ = false;
+  if (!restart_requested || copied_for_restart_ || !step.self.generated_config || !step.is_standby() ||
+      !step.local_ready() || !can_copy_slots(step))
+    return false;
+  copied_for_restart_ = true;
+  const SlotsPlan plan = planner_.plan(slots_input(step, false));
+  if (!plan.copy.empty()) request_copy(step, plan);
+  return !plan.copy.empty();
+}
+
+void SlotKeeper::request_copy(Step& step, const SlotsPlan& plan) {
+  copy_turn_.attempted(step.now);
+  CopySlots copy{plan.copy, step.leader_name(), step.member(step.leader_name())->conn_url, plan.copy};
+  std::erase_if(copy.undeclared, [&](const std::string& name) { return step.config().slots.contains(name); });
+  step.emit(std::move(copy), "logical slots of the primary are missing on this standby");
 }
 
 void SlotKeeper::tend_logical_slots(Step& step, const SlotsPlan& plan) {

@@ -6,6 +6,7 @@
 
 #include <string>
 
+#include "ha/slots/slot_restart.h"
 #include "ha/slots/slot_schedule.h"
 #include "ha/slots/slots.h"
 #include "ha/step/step.h"
@@ -28,10 +29,18 @@ class SlotKeeper {
   // Returns true if it has requested a local action.
   bool maintain(Step& step, bool leads);
 
-  void begin_tenure() { synced_at_ = {}; }
+  // Stops a standby by copying its missing slots, if the operator restarts it anyway. Returns true if it does.
+  bool copy_during_restart(Step& step, bool restart_requested);
+
+  [[nodiscard]] const SlotRestart& restart() const { return restart_; }
+  void begin_tenure() {
+    synced_at_ = {};
+    restart_.withdraw();
+  }
 
  private:
   bool copy_logical_slots(Step& step, const SlotsInput& in, const SlotsPlan& plan);
+  void request_copy(Step& step, const SlotsPlan& plan);
   void tend_logical_slots(Step& step, const SlotsPlan& plan);
 
   const LeaderLock& lock_;
@@ -39,6 +48,9 @@ class SlotKeeper {
   Slots planner_;
   SlotPublication publication_;
   SlotCopyTurn copy_turn_;
+  SlotRestart restart_;
+  bool needed_for_commits_ = false;  // only that keeps this standby from copying slots
+  bool copied_for_restart_ = false;
   BootTime synced_at_{};
   BootTime status_at_{};
   BootTime logical_at_{};

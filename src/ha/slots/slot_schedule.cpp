@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "ha/replica/topology.h"
+#include "ha/slots/logical_slots.h"
 #include "ha/waits.h"
 
 namespace pgdba::ha {
@@ -15,6 +16,8 @@ bool is_lock_holder(const model::ClusterView& cluster, const std::string& name) 
 }
 
 bool has_published_slots(const SlotsInput& in, const model::Member& member) {
+  if (!has_all_copies(*in.cluster, member)) return false;
+  // A leader that runs Patroni or pgdba 1.0 publishes only positions.
   return std::ranges::all_of(in.config->slots, [&](const auto& slot) {
     const auto& [name, kind] = slot;
     const bool published = in.cluster->status && in.cluster->status->value.slots.contains(name);
@@ -38,9 +41,10 @@ bool SlotPublication::is_urgent(const SlotsInput& in, const model::Status& curre
   std::erase_if(positions_, [&](const auto& entry) { return !current.slots.contains(entry.first); });
   if (!in.cluster->status) return false;
   const std::map<std::string, Lsn>& published = in.cluster->status->value.slots;
-  bool urgent = false;
+  bool urgent = current.logical_slots != in.cluster->status->value.logical_slots ||
+                current.lost_slots != in.cluster->status->value.lost_slots;
   for (const auto& [name, lsn] : current.slots) {
-    if (!in.config->slots.contains(name)) continue;
+    if (!in.config->slots.contains(name) && !current.logical_slots.contains(name)) continue;
     Position& position = positions_[name];
     if (position.lsn != lsn) position = {lsn, measured_at};
     const auto known = published.find(name);
@@ -76,14 +80,6 @@ std::optional<BootTime> SlotCopyTurn::due(const SlotsInput& in, const std::set<s
 void SlotCopyTurn::attempted(BootTime now) {
   if (std::exchange(attempted_, missing_) != missing_) backoff_.reset();
   retry_at_ = now + backoff_.next();
-}
-
-std::set<std::string> declared_logical_slots(const SlotsInput& in) {
-  std::set<std::string> names;
-  for (const model::Slot& slot : in.pg->slots) {
-    if (slot.kind.logical && !slot.lost && in.config->slots.contains(slot.name)) names.insert(slot.name);
-  }
-  return names;
 }
 
 }  // namespace pgdba::ha

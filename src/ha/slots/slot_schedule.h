@@ -1,4 +1,4 @@
-// When declared replication slots are published and copied. slots.h decides which slots a member has.
+// When declared and protected replication slots are published and copied. slots.h decides which slots a member has.
 #pragma once
 
 #include <map>
@@ -16,8 +16,8 @@ namespace pgdba::ha {
 
 // Standbys learn slot positions from the `status` key, which the leader writes only every ttl/3.
 //
-// Invariant: a declared slot that is new, or has stopped moving, is published without waiting for that interval. A slot
-// that keeps moving is not, because each advance of a logical copy reads the WAL again from its restart_lsn.
+// Invariant: such a slot that is new or gone, or has stopped moving, is published without waiting for that interval. A
+// slot that keeps moving is not, because each advance of a logical copy reads the WAL again from its restart_lsn.
 class SlotPublication {
  public:
   // `current` is the status that the leader would write, according to the reading taken at `measured_at`.
@@ -51,8 +51,5 @@ class SlotCopyTurn {
   Backoff backoff_{waits::kCopySlotsAgain};
   BootTime retry_at_{};  // for attempted_
 };
-
-// The usable declared logical slots of this server, for its member key.
-std::set<std::string> declared_logical_slots(const SlotsInput& in);
 
 }  // namespace pgdba::ha

@@ -6,6 +6,7 @@
 
 #include "base/text.h"
 #include "ha/replica/topology.h"
+#include "ha/slots/logical_slots.h"
 #include "model/tags.h"
 
 namespace pgdba::ha {
@@ -30,11 +31,6 @@ bool streams_from_here(const SlotsInput& in, const std::string& name, const mode
          (member.state == model::PgState::running && member.replication_state != "streaming");
 }
 
-bool ignored(const Slot& slot, const model::DynamicConfig& config) {
-  return std::ranges::any_of(config.ignore_slots,
-                             [&](const model::SlotFilter& filter) { return filter.matches(slot); });
-}
-
 Lsn end_of_wal(const model::PgAnswers& pg) {
   return pg.in_recovery ? pg.replay_lsn : pg.flush_lsn;
 }
@@ -42,6 +38,36 @@ Lsn end_of_wal(const model::PgAnswers& pg) {
 const Slot* find(const model::PgAnswers& pg, const std::string& name) {
   auto found = std::ranges::find(pg.slots, name, &Slot::name);
   return found == pg.slots.end() ? nullptr : &*found;
+}
+
+bool is_published(const model::ClusterView& cluster, const std::string& name) {
+  if (!cluster.status) return false;
+  const model::Status& status = cluster.status->value;
+  return status.slots.contains(name) || status.logical_slots.contains(name) || status.lost_slots.contains(name);
+}
+
+// The slots that consumers have created on the primary, as that server or its `status` key shows them.
+model::DeclaredSlots consumer_slots(const SlotsInput& in) {
+  model::DeclaredSlots out;
+  if (!in.adopts) return out;
+  if (!in.pg->in_recovery) {
+    for (const Slot& slot : in.pg->slots) {
+      if (is_protected(slot, *in.config)) out[slot.name] = slot.kind;
+    }
+  } else if (!in.leads && in.cluster->status) {
+    for (const auto& [name, definition] : in.cluster->status->value.logical_slots) out[name].logical = true;
+  }
+  return out;
+}
+
+// Reading changes by SQL advances the slot at once, but the pooler delivers them only after the synchronous standbys
+// have flushed them. Until then, the copies stay where they are. 0: no position can be published yet.
+Lsn position_for_copies(const SlotsInput& in, const Slot& slot) {
+  if (!slot.kind.logical || !in.replicated || slot.confirmed <= *in.replicated) return slot.position();
+  if (!in.cluster->status || is_superseded(in, slot)) return {};
+  const std::map<std::string, Lsn>& published = in.cluster->status->value.slots;
+  const auto previous = published.find(slot.name);
+  return previous == published.end() ? Lsn{} : std::min(previous->second, slot.confirmed);
 }
 
 // A leader that runs Patroni 3 does not publish the positions of member slots.
@@ -61,7 +87,8 @@ std::string advice_on_inactive_slot(const SlotsInput& in, const Slot& slot) {
   const auto member = std::ranges::find_if(
       in.cluster->members, [&](const auto& entry) { return model::slot_name(entry.first) == slot.name; });
   const bool registered = member != in.cluster->members.end();
-  const bool managed = slot.made || slot.synced || (in.config->postgresql.use_slots && (declared || registered));
+  const bool copy = !in.leads && (slot.synced || (slot.adopted && !is_ignored(slot, *in.config)));
+  const bool managed = slot.made || copy || (in.config->postgresql.use_slots && (declared || registered));
   if (!managed) return fmt::format("if it is no longer needed, run: select pg_drop_replication_slot('{}')", slot.name);
   if (!in.leads) return {};
   if (declared) return fmt::format("if it is no longer needed, run: pgdba cluster config set slots.{}=null", slot.name);
@@ -77,6 +104,7 @@ void Slots::note_members(const SlotsInput& in, BootTime now, BootTime tenure) {
     tenure_ = tenure;
     last_seen_.clear();
     expired_.clear();
+    had_.clear();
     if (in.cluster->status) {
       for (const std::string& name : in.cluster->status->value.retain_slots) last_seen_[name] = now;
     } else {
@@ -85,6 +113,10 @@ void Slots::note_members(const SlotsInput& in, BootTime now, BootTime tenure) {
         if (slot.made && !slot.kind.logical && !in.config->slots.contains(slot.name)) last_seen_[slot.name] = now;
       }
     }
+  }
+  std::erase_if(had_, [&](const std::string& name) { return !is_published(*in.cluster, name); });
+  for (const Slot& slot : in.pg->slots) {
+    if (!in.pg->in_recovery) had_.insert(slot.name);
   }
   // What is declared goes with its declaration, though it passed for a member's while there was no configuration.
   for (const auto& [name, kind] : in.config->slots) last_seen_.erase(name);
@@ -136,32 +168,42 @@ std::map<std::string, Slots::Wanted> Slots::wanted(const SlotsInput& in) const {
     for (const auto& [name, kind] : in.config->slots) {
       if (!kind.logical || !from_archive) out[name].kind = kind;
     }
+    for (const auto& [name, kind] : consumer_slots(in)) {
+      if (!from_archive && !out.contains(name)) out[name].kind = kind;
+    }
   }
   out.erase(model::slot_name(in.self));
   if (!status) return out;
   for (auto& [name, it] : out) {
     if (auto known = status->slots.find(name); known != status->slots.end())
       it.position = std::max(it.position.value_or(Lsn{}), known->second);
+    if (const model::SlotDefinition* original = published_definition(*in.cluster, name))
+      it.kind.failover = original->failover;
   }
   return out;
 }
 
-bool Slots::is_ours(const Slot& slot) const {
-  return slot.made || (!slot.kind.logical && expired_.contains(slot.name));
+// On the leader, an adopted slot is the original, which belongs to its consumer.
+bool Slots::is_ours(const SlotsInput& in, const Slot& slot) const {
+  return slot.made || (slot.adopted && !in.leads) || (!slot.kind.logical && expired_.contains(slot.name));
 }
 
-SlotsPlan Slots::plan(const SlotsInput& in) const {
-  SlotsPlan out;
+// Of a declared logical slot that the primary lacks: whether an earlier leader had it.
+bool Slots::is_left_behind(const SlotsInput& in, const std::string& name) const {
+  return !had_.contains(name) && is_published(*in.cluster, name);
+}
+
+void Slots::plan_drops(const SlotsInput& in, const std::map<std::string, Wanted>& wishes, SlotsPlan& out) const {
   const model::PgAnswers& pg = *in.pg;
-  const std::map<std::string, Wanted> wishes = wanted(in);
   for (const Slot& slot : pg.slots) {
-    if (slot.temporary || slot.active || slot.synced || in.paused || ignored(slot, *in.config)) continue;
+    const bool synced = slot.synced && pg.in_recovery;  // the flag outlasts a promotion
+    if (slot.temporary || slot.active || synced || in.paused || is_ignored(slot, *in.config)) continue;
     auto wish = wishes.find(slot.name);
     const bool is_wanted = wish != wishes.end() && wish->second.kind.logical == slot.kind.logical;
     // The primary's own copy is the true one, and PostgreSQL makes none here while this one is in its way.
-    const bool leftover = pg.in_recovery && !in.leads && slot.kind.failover;
+    const bool leftover = pg.in_recovery && !in.leads && slot.kind.failover && (pg.syncs_slots || !is_wanted);
     const bool certain = in.leads || in.cluster->status;  // whom the leader keeps WAL for
-    if (leftover || (!is_wanted && certain && is_ours(slot))) out.drop.push_back(slot.name);
+    if (leftover || (!is_wanted && certain && is_ours(in, slot))) out.drop.push_back(slot.name);
     if (leftover || !is_wanted) continue;
     // A reader that went on from a logical slot made anew would miss changes and not know it. A copy is made again.
     const bool useless = slot.lost && (!slot.kind.logical || pg.in_recovery);
@@ -171,12 +213,48 @@ SlotsPlan Slots::plan(const SlotsInput& in) const {
         in.leads ? wish->second.position.has_value() : pg.in_recovery && !wish->second.reads_here;
     const bool holds_back = reads_elsewhere && !slot.kind.logical && slot.holds_rows;
     const bool unreserved = !slot.kind.logical && slot.restart == Lsn{} && in.config->slots.contains(slot.name);
-    if (useless || holds_back || unreserved) out.drop.push_back(slot.name);
+    const bool superseded = !in.leads && slot.kind.logical && is_superseded(in, slot);
+    if (useless || holds_back || unreserved || superseded) out.drop.push_back(slot.name);
+  }
+}
+
+void Slots::plan_logical(const SlotsInput& in, const std::string& name, const Wanted& wish, SlotsPlan& out) const {
+  const model::PgAnswers& pg = *in.pg;
+  const Slot* slot = find(pg, name);
+  const bool gone = slot == nullptr || std::ranges::contains(out.drop, name);
+  if (!gone && !in.config->slots.contains(name) && (slot->made || !slot->adopted)) out.adopt.insert(name);
+  if (!pg.in_recovery) {
+    if (gone && is_left_behind(in, name)) {
+      out.left_behind.insert(name);
+    } else if (gone) {
+      out.make_logical[name] = wish.kind;
+    }
+    return;
+  }
+  if (in.leads || !wish.position) return;
+  if (gone || !is_usable_copy(in, *slot)) out.not_copied.insert(name);
+  if ((wish.kind.failover && pg.syncs_slots) || (!gone && slot->synced)) return;  // PostgreSQL maintains the copy
+  const Lsn to = std::min(*wish.position, pg.replay_lsn);
+  if (gone) {
+    out.copy.insert(name);
+  } else if (!slot->active && to > slot->confirmed) {
+    out.advance_logical[name] = to;
+  }
+}
+
+SlotsPlan Slots::plan(const SlotsInput& in) const {
+  SlotsPlan out;
+  const model::PgAnswers& pg = *in.pg;
+  const std::map<std::string, Wanted> wishes = wanted(in);
+  plan_drops(in, wishes, out);
+  // A slot that a user creates later under such a name is not pgdba's.
+  for (const std::string& name : pg.vanished_slots) {
+    if (!wishes.contains(name)) out.forget.insert(name);
   }
   for (const auto& [name, wish] : wishes) {
     const Slot* slot = find(pg, name);
     const bool gone = !slot || std::ranges::find(out.drop, name) != out.drop.end();
-    if (slot && (slot->kind.logical != wish.kind.logical || ignored(*slot, *in.config))) continue;
+    if (slot && (slot->kind.logical != wish.kind.logical || is_ignored(*slot, *in.config))) continue;
     if (!wish.kind.logical) {
       if (gone || (wish.member && !slot->made)) out.make.insert(name);
       if (gone || slot->active || !wish.position) continue;
@@ -189,17 +267,7 @@ SlotsPlan Slots::plan(const SlotsInput& in) const {
       if (slot->restart.bytes != 0 && to.bytes / step > slot->restart.bytes / step) out.advance[name] = to;
       continue;
     }
-    if (!pg.in_recovery) {
-      if (gone) out.make_logical[name] = wish.kind;
-      continue;
-    }
-    if (in.leads || wish.kind.failover || !wish.position) continue;
-    const Lsn to = std::min(*wish.position, pg.replay_lsn);
-    if (gone) {
-      out.copy.insert(name);
-    } else if (!slot->active && to > slot->confirmed) {
-      out.advance_logical[name] = to;
-    }
+    plan_logical(in, name, wish, out);
   }
   return out;
 }
@@ -210,7 +278,12 @@ model::Status Slots::status(const SlotsInput& in) const {
   const std::string own = model::slot_name(in.self);
   for (const auto& [name, wish] : wanted(in)) {
     const Slot* slot = find(*in.pg, name);
-    if (slot && !slot->lost && slot->position().bytes != 0) out.slots[name] = slot->position();
+    if (slot && !slot->lost && slot->position().bytes != 0) {
+      if (const Lsn position = position_for_copies(in, *slot); position.valid()) out.slots[name] = position;
+      if (wish.kind.logical && slot->kind.logical) out.logical_slots[name] = slot->definition();
+    } else if (wish.kind.logical && (slot ? slot->lost : is_left_behind(in, name))) {
+      out.lost_slots.insert(name);
+    }
     if (wish.member && !in.config->slots.contains(name)) out.retain_slots.push_back(name);
   }
   out.slots[own] = out.optime;

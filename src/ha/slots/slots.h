@@ -7,8 +7,11 @@
 // from where that member stands: in synchronous mode also on one that may not lead, since the next primary may fetch
 // from it what nobody else has (W8).
 // What somebody has declared to need (`slots`) is kept on every node that may become the primary.
-// Whatever else pgdba has made is dropped. A slot that is no member's, not declared and not made by pgdba is never
-// touched, nor is one of ignore_slots.
+// In a cluster that pgdba created, so is a consumer's own logical slot (logical_slots.h). Its copies go with the
+// original. Whatever else pgdba has made is dropped. Any other slot is never touched, nor is one of ignore_slots.
+//
+// Invariant: a copy of a logical slot is advanced only to a position that the synchronous standbys have flushed. A
+// declared logical slot that a leader has had is created again only after it was dropped from the running primary.
 //
 // Use: the one who leads calls note_members() before plan() and status(), in each step; anybody calls plan() on a
 // reading of a server that answers, and carries out what it says. All of it may be repeated.
@@ -34,6 +37,8 @@ struct SlotsInput {
   const model::ClusterView* cluster = nullptr;
   const model::DynamicConfig* config = nullptr;
   const model::PgAnswers* pg = nullptr;
+  bool adopts = false;              // consumers' own logical slots are protected
+  std::optional<Lsn> replicated{};  // what the synchronous standbys have flushed; nullopt: commits wait for none
 };
 
 struct SlotsPlan {
@@ -43,7 +48,10 @@ struct SlotsPlan {
   // Logical: to make one waits for transactions, to advance one decodes all that lies between.
   model::DeclaredSlots make_logical;
   std::map<std::string, Lsn> advance_logical;
-  std::set<std::string> copy;  // logical ones that only a copy of the primary's files can make here
+  std::set<std::string> copy;           // logical ones that only a copy of the primary's files can make here
+  std::set<std::string> adopt, forget;  // changes of the record
+  // Only reported: logical slots of which this standby has no usable copy, and declared ones that the primary has lost.
+  std::set<std::string> not_copied, left_behind;
 };
 
 class Slots {
@@ -65,11 +73,15 @@ class Slots {
     std::optional<Lsn> position;  // where its reader stands, when its own connection here does not say so
   };
   [[nodiscard]] std::map<std::string, Wanted> wanted(const SlotsInput& in) const;
-  [[nodiscard]] bool is_ours(const model::Slot& slot) const;
+  [[nodiscard]] bool is_ours(const SlotsInput& in, const model::Slot& slot) const;
+  [[nodiscard]] bool is_left_behind(const SlotsInput& in, const std::string& name) const;
+  void plan_drops(const SlotsInput& in, const std::map<std::string, Wanted>& wishes, SlotsPlan& out) const;
+  void plan_logical(const SlotsInput& in, const std::string& name, const Wanted& wish, SlotsPlan& out) const;
 
   BootTime tenure_{};
   std::map<std::string, BootTime> last_seen_;  // by slot name
   std::set<std::string> expired_;              // were members' until just now
+  std::set<std::string> had_;                  // slots that this primary has had in this tenure
 };
 
 }  // namespace pgdba::ha

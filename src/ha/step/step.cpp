@@ -158,6 +158,7 @@ template ActionId Step::emit(DiscardTimelines, std::string, TxnFor);
 template ActionId Step::emit(StartPg, std::string, TxnFor);
 template ActionId Step::emit(StopPg, std::string, TxnFor);
 template ActionId Step::emit(SyncSlots, std::string, TxnFor);
+template ActionId Step::emit(SynchronizeSubscriptions, std::string, TxnFor);
 template ActionId Step::emit(TendLogicalSlots, std::string, TxnFor);
 template ActionId Step::emit(Txn, std::string, TxnFor);
 template ActionId Step::emit(WriteFreezeRecord, std::string, TxnFor);

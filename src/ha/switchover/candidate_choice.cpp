@@ -7,6 +7,7 @@
 
 #include "ha/hooks/watchdog.h"
 #include "ha/replica/topology.h"
+#include "ha/slots/logical_slots.h"
 #include "ha/waits.h"
 
 namespace pgdba::ha {
@@ -31,8 +32,9 @@ CandidateChoice::Result CandidateChoice::choose(Step& step, const std::string& w
   }
   may_catch_up_ = false;
   Result result;
-  // The higher failover_priority first, then pgdba before Patroni, then the smaller lag of replay and of flushing.
-  std::tuple<int, bool, uint64_t, uint64_t> best;
+  // Copies of the logical slots first, then the higher failover_priority, then pgdba before Patroni, then the smaller
+  // lag of replay and of flushing.
+  std::tuple<bool, int, bool, uint64_t, uint64_t> best;
   const auto& rows = step.answers().replication;
   for (const auto& [name, key] : step.keys().members) {
     if (name == step.self.name || (!wanted.empty() && name != wanted)) continue;
@@ -48,7 +50,8 @@ CandidateChoice::Result CandidateChoice::choose(Step& step, const std::string& w
         may_catch_up_ = true;
     } else if (why.empty()) {
       const uint64_t lag = lag_bytes(step.answers().insert_lsn, row->flush);
-      const std::tuple rank(-member.tags.failover_priority, !member.runs_pgdba(),
+      const bool lacks_slots = step.self.generated_config && !has_all_copies(step.keys(), member);
+      const std::tuple rank(lacks_slots, -member.tags.failover_priority, !member.runs_pgdba(),
                             lag_bytes(step.answers().insert_lsn, row->replay), lag);
       if (lag > step.config().maximum_lag_on_failover && row->flush < to_reach_) {
         may_catch_up_ = true;

@@ -47,18 +47,24 @@ void end_duplicate_walsender(Step& step) {
   }
 }
 
-// A standby's flushed position can be within a record, which its promotion discards. A replayed position cannot.
-static Lsn replayed_by_enough(const model::PgAnswers& answers, const SyncNames& names) {
+static Lsn reached_by_enough(const model::PgAnswers& answers, const SyncNames& names,
+                             Lsn model::ReplicationRow::* level) {
   std::map<std::string, Lsn> by_name;
   for (const model::ReplicationRow& row : answers.replication) {
     if (row.state == "streaming" && names.names.contains(row.application_name) && row.replay <= row.flush)
-      by_name[row.application_name] = row.replay;
+      by_name[row.application_name] = row.*level;
   }
   std::vector<Lsn> positions;
   for (const auto& [name, position] : by_name) positions.push_back(position);
   std::ranges::sort(positions, std::greater());
   const auto needed = static_cast<size_t>(std::max(1, names.count));
   return positions.size() < needed ? Lsn{} : positions[needed - 1];
+}
+
+std::optional<Lsn> flushed_by_sync_standbys(const Step& step) {
+  if (!step.is_primary() || !step.pg().loaded || step.pg().loaded->sync_names.kind == SyncNames::Kind::none)
+    return std::nullopt;
+  return reached_by_enough(step.answers(), step.pg().loaded->sync_names, &model::ReplicationRow::flush);
 }
 
 std::optional<model::Position> acknowledged_end(const Step& step) {
@@ -68,7 +74,9 @@ std::optional<model::Position> acknowledged_end(const Step& step) {
   const SyncNames& names = step.pg().loaded->sync_names;
   std::optional<model::Position> end = own_position(step);
   if (!end || !sync_invariant(step.sync(), names)) return std::nullopt;
-  if (names.kind != SyncNames::Kind::none) end->lsn = std::min(end->lsn, replayed_by_enough(step.answers(), names));
+  // A standby's flushed position can be within a record, which its promotion discards. A replayed position cannot.
+  if (names.kind != SyncNames::Kind::none)
+    end->lsn = std::min(end->lsn, reached_by_enough(step.answers(), names, &model::ReplicationRow::replay));
   return end->lsn > local_beginning(step, end->timeline) ? end : std::nullopt;
 }
 

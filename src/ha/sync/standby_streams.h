@@ -23,6 +23,9 @@ void end_duplicate_walsender(Step& step);
 // it (R9). nullopt if there is none, as in asynchronous mode.
 std::optional<model::Position> acknowledged_end(const Step& step);
 
+// The WAL that enough standbys have flushed for a commit. nullopt if this is no primary whose commits wait for any.
+std::optional<Lsn> flushed_by_sync_standbys(const Step& step);
+
 class StandbyStreams {
  public:
   StandbyStreams(const DiskRecord& disk, const LeaderLock& lock) : disk_(disk), lock_(lock) {}

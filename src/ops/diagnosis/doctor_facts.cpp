@@ -65,7 +65,8 @@ void add_problem_fact(const Sight& status, const Condition& problem, Fact fact, 
 }
 
 void add_warning_fact(const Condition& warning, Fact fact, Facts& facts) {
-  const std::string subject = warning.field("slot") + warning.field("file") + warning.field("setting");
+  const std::string subject =
+      warning.field("slot") + warning.field("file") + warning.field("setting") + warning.field("subscription");
   fact.set("subject", subject.empty() ? warning.code : subject);
   if (warning.is("setting_rejected") && !subject.empty()) {
     fact.set("removal", fmt::format("postgresql.parameters.{}=null", subject));
@@ -99,6 +100,11 @@ doctor::Fact Commands::row(const std::string& part) const {
   return out;
 }
 
+std::string Commands::connect_through_pooler() const {
+  const std::string url = deployment_.urls(cluster_).pooler.libpq;
+  return url.empty() ? "connect the consumer to a pgdba pooler" : url + "   (with the consumer's role and database)";
+}
+
 void condition_facts(const deploy::FullSight& full, const Commands& commands, Facts& facts) {
   for (const Condition& condition : full.sight.conditions) {
     if (condition.fields.contains("finding") || condition.is("paused")) continue;  // a check has found it
@@ -112,6 +118,7 @@ void condition_facts(const deploy::FullSight& full, const Commands& commands, Fa
     } else if (condition.degrades()) {
       add_problem_fact(full.sight, condition, std::move(fact), facts);
     } else {
+      if (condition.is("direct_consumer")) fact.set("logs", commands.connect_through_pooler());
       add_warning_fact(condition, std::move(fact), facts);
     }
   }

@@ -20,6 +20,7 @@ class Commands {
   [[nodiscard]] doctor::Fact row(const std::string& part) const;
   [[nodiscard]] const std::string& flag() const { return flag_; }
   [[nodiscard]] std::string look_at_etcd() const { return deployment_.hints("").check_etcd; }
+  [[nodiscard]] std::string connect_through_pooler() const;
 
  private:
   const Deployment& deployment_;

@@ -129,6 +129,13 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
   set(out, model::protected_name("pgdba.ha_config"), format_ha_config(config));
   set(out, model::protected_name("pgdba.term"), std::to_string(config.term));
   set(out, model::protected_name("pgdba.starts"), config.starts);
+  if (!config.standby_slots.empty()) {
+    set(out, "pgdba.standby_slots", config.standby_slots);
+    set(out, model::protected_name("pgdba.standby_slots"), config.standby_slots);
+    // After the rollback of an upgrade, the configuration can come from a newer version.
+    if (pg_has(install.major(), PgFeature::failover_slots) && !inputs.parameters.contains("synchronized_standby_slots"))
+      set(out, "synchronized_standby_slots", config.standby_slots);
+  }
   if (!inputs.timeline_marks.empty()) set(out, "pgdba.timelines", inputs.timeline_marks);
   // Only the agent restarts PostgreSQL, through the gate (H3).
   set(out, "restart_after_crash", "off");

@@ -169,6 +169,7 @@ std::string_view ha_conf_value(std::string_view ha_conf, std::string_view name) 
 std::optional<PgConfig> ha_config_in(std::string_view ha_conf) {
   auto parsed = parse_ha_config(ha_conf_value(ha_conf, "pgdba.ha_config"));
   if (parsed) parsed->starts = ha_conf_value(ha_conf, "pgdba.starts");
+  if (parsed) parsed->standby_slots = ha_conf_value(ha_conf, "pgdba.standby_slots");
   return parsed;
 }
 

@@ -43,7 +43,9 @@ Result<FileFacts> read_files(const Layout& layout, KnownHistories& known) {
   out.users_missing = first == FirstData::found || first == FirstData::initdb;
   out.fresh_copy = out.novote && is_fresh_copy(layout);
   out.initdb = initdb_mark(layout);
-  out.made_slots = read_made_slots(layout);
+  SlotRecord slots = read_slot_record(layout);
+  out.made_slots = std::move(slots.made);
+  out.adopted_slots = std::move(slots.adopted);
   out.standby_signal = os::target_exists(layout.standby_signal());
   out.newcomer = look_for_newcomer(layout);
   auto on_disk = out.newcomer.started_elsewhere ? config_elsewhere(layout) : read_on_disk(layout);

@@ -27,7 +27,7 @@ struct FileFacts {
   bool users_missing = false;
   bool fresh_copy = false;
   std::optional<InitdbMark> initdb;
-  std::set<std::string> made_slots;
+  std::set<std::string> made_slots, adopted_slots;
   bool standby_signal = false;
   model::Newcomer newcomer;
   model::PgConfig on_disk;

@@ -59,19 +59,20 @@ std::string slots_query(int major) {
   const std::string_view without_internal =
       pg_has(major, PgFeature::conflict_detection_slot) ? " WHERE slot_name <> 'pg_conflict_detection'" : "";
   const std::string_view copies = pg_has(major, PgFeature::failover_slots) ? "failover::int, synced::int" : "0, 0";
+  const std::string_view two_phase = pg_has(major, PgFeature::two_phase_slots) ? "two_phase::int" : "0";
   return fmt::format(
       " (SELECT string_agg(concat_ws(chr(31), slot_name, (slot_type = 'logical')::int, coalesce(database, ''), coalesce(plugin, ''),"
       " active::int, temporary::int, (coalesce(wal_status, '') = 'lost'{})::int, (xmin IS NOT NULL OR catalog_xmin IS NOT NULL)::int,"
-      " coalesce(restart_lsn, '0/0'), coalesce(confirmed_flush_lsn, '0/0'), {}), chr(30) ORDER BY slot_name)"
+      " coalesce(restart_lsn, '0/0'), coalesce(confirmed_flush_lsn, '0/0'), {}, {}, coalesce(datoid, 0)), chr(30) ORDER BY slot_name)"
       " FROM pg_replication_slots{}) AS slots,",
-      invalidated, copies, without_internal);
+      invalidated, copies, two_phase, without_internal);
 }
 
 std::vector<model::Slot> parse_slots(std::string_view text) {
   std::vector<model::Slot> out;
   for (const std::string& row : split(text, '\x1e')) {
     std::vector<std::string> fields = split(row, '\x1f');
-    if (fields.size() != 12) continue;
+    if (fields.size() != 14) continue;
     auto yes = [&](size_t at) { return fields[at] == "1"; };
     model::Slot one;
     one.name = fields[0];
@@ -83,6 +84,8 @@ std::vector<model::Slot> parse_slots(std::string_view text) {
     one.restart = parse_lsn(fields[8]).value_or(Lsn{});
     one.confirmed = parse_lsn(fields[9]).value_or(Lsn{});
     one.synced = yes(11);
+    one.two_phase = yes(12);
+    one.database_oid = static_cast<uint32_t>(parse_int(fields[13]).value_or(0));
     out.push_back(std::move(one));
   }
   return out;
@@ -143,6 +146,9 @@ std::string observation_query(int major, const Settings& settings) {
       " current_setting('pgdba.config_generation', true) AS generation,"
       " {6} AS term,"
       " {7} AS starts,"
+      " {8} AS standby_slots,"
+      " current_setting('sync_replication_slots', true) = 'on' AS syncs_slots,"
+      " NOT r.rec AND EXISTS (SELECT FROM pg_subscription) AS has_subscriptions,"
       " current_setting('synchronous_standby_names') AS sync_names,"
       " current_setting('primary_conninfo') AS conninfo,"
       " current_setting('restore_command') AS restore_command"
@@ -162,7 +168,8 @@ std::string observation_query(int major, const Settings& settings) {
       "AS ours FROM pg_stat_activity) b) a",
       has_pause_state ? "pg_get_wal_replay_pause_state() <> 'not paused'" : "pg_is_wal_replay_paused()",
       net::quote_literal(settings.pooler.user), net::quote_literal(kLookupBody), net::quote_literal(kLookupSearchPath), slots_query(major),
-      model::published_setting("pgdba.ha_config"), model::published_setting("pgdba.term"), model::published_setting("pgdba.starts"));
+      model::published_setting("pgdba.ha_config"), model::published_setting("pgdba.term"), model::published_setting("pgdba.starts"),
+      model::published_setting("pgdba.standby_slots"));
 }
 
 std::optional<RawAnswers> read_answers(const net::Rows& rows, BootTime asked_at, int server_version) {
@@ -217,6 +224,9 @@ std::optional<RawAnswers> read_answers(const net::Rows& rows, BootTime asked_at,
   out.generation = text_of(rows, "generation");
   out.term = text_of(rows, "term");
   out.starts = text_of(rows, "starts");
+  out.standby_slots = text_of(rows, "standby_slots");
+  out.has_subscriptions = rows.boolean(0, "has_subscriptions").value_or(false);
+  answers.syncs_slots = rows.boolean(0, "syncs_slots").value_or(false);
   out.sync_names = text_of(rows, "sync_names");
   out.conninfo = text_of(rows, "conninfo");
   out.restore_command = text_of(rows, "restore_command");
@@ -237,6 +247,7 @@ std::optional<PgConfig> loaded_config(const RawAnswers& raw) {
   }
   config->term = parse_int(raw.term).value_or(0);
   config->starts = raw.starts;
+  config->standby_slots = raw.standby_slots;
   if (raw.conninfo.empty()) {
     if (config->upstream == PgConfig::Upstream::member) {
       config->upstream = PgConfig::Upstream::none;

@@ -19,6 +19,8 @@ struct RawAnswers {
   std::string generation;
   std::string term;        // pgdba.term
   std::string starts;      // pgdba.starts
+  std::string standby_slots;  // pgdba.standby_slots
+  bool has_subscriptions = false;
   std::string sync_names;  // synchronous_standby_names
   std::string conninfo;    // primary_conninfo
   std::string restore_command;

@@ -17,6 +17,8 @@
 #include "pg/server/log_tail.h"
 #include "pg/server/processes.h"
 #include "pg/server/stream_filter.h"
+#include "pg/sql/logical_streams.h"
+#include "pg/sql/subscriptions.h"
 #include "pg/wal/history.h"
 #include "pg/wal/probe_file.h"
 #include "pg/wal/replay_timeline.h"
@@ -75,6 +77,9 @@ struct Observer::Impl {
     std::string rare_generation;
     std::map<std::string, model::ValueChange> pending_restart;
     Lsn redo_lsn;
+    BootTime consumers_asked{};
+    std::set<std::string> direct_slots;
+    std::vector<model::Subscription> subscriptions;
   };
   uint64_t incarnation = 0;
   PostmasterFacts learned;
@@ -93,6 +98,8 @@ struct Observer::Impl {
   Task<void> ask(LocalPg& out, BootTime deadline);
   Task<Result<RawAnswers>> query(BootTime deadline);
   Task<void> ask_rare_things(const std::string& generation, bool in_recovery, BootTime deadline);
+  Task<void> describe_slots(model::PgAnswers& answers, BootTime deadline);
+  Task<void> describe_subscriptions(RawAnswers& raw, BootTime deadline);
   Task<bool> outgrown(BootTime deadline);
   Task<std::optional<uint32_t>> replayed_timeline(Drained at, BootTime deadline);
   Task<void> conclude_standby(RawAnswers& raw, const std::optional<model::PgConfig>& loaded, const ProbeCalls& calls,
@@ -349,6 +356,33 @@ Task<void> Observer::Impl::ask_rare_things(const std::string& generation, bool i
   }
 }
 
+Task<void> Observer::Impl::describe_slots(model::PgAnswers& answers, BootTime deadline) {
+  const auto is_read = [](const model::Slot& slot) { return slot.kind.logical && slot.active; };
+  if (answers.in_recovery || std::ranges::none_of(answers.slots, is_read)) {
+    learned.direct_slots.clear();
+  } else if (db && loop.now() >= learned.consumers_asked + kRareThings) {  // reading pg_locks briefly blocks all locking
+    learned.consumers_asked = loop.now();
+    if (auto direct = co_await find_direct_consumers(*db, deadline)) learned.direct_slots = std::move(*direct);
+  }
+  const FileFacts& files = data_dir.files();
+  answers.vanished_slots = files.made_slots;
+  answers.vanished_slots.insert_range(files.adopted_slots);
+  for (model::Slot& slot : answers.slots) {
+    slot.made = files.made_slots.contains(slot.name);
+    slot.adopted = files.adopted_slots.contains(slot.name);
+    slot.direct = slot.active && learned.direct_slots.contains(slot.name);
+    answers.vanished_slots.erase(slot.name);
+  }
+}
+
+Task<void> Observer::Impl::describe_subscriptions(RawAnswers& raw, BootTime deadline) {
+  if (!raw.has_subscriptions) learned.subscriptions.clear();
+  if (raw.has_subscriptions && db) {
+    if (auto found = co_await read_subscriptions(*db, deadline)) learned.subscriptions = std::move(*found);
+  }
+  raw.answers.subscriptions = learned.subscriptions;
+}
+
 Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
   const Layout& layout = server.settings().layout;
   std::string nonce =
@@ -401,7 +435,8 @@ Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
       if (history.timeline == raw->answers.timeline) raw->answers.timeline_ends = history.ends;
     }
   }
-  for (model::Slot& slot : raw->answers.slots) slot.made = data_dir.files().made_slots.contains(slot.name);
+  co_await describe_slots(raw->answers, deadline);
+  co_await describe_subscriptions(*raw, deadline);
   if (raw->answers.replay_paused) raw->answers.outgrown = co_await outgrown(deadline);
   co_await ask_rare_things(raw->generation, raw->answers.in_recovery, deadline);
   raw->answers.not_archived = not_archived;

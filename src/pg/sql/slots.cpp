@@ -29,17 +29,41 @@ constexpr std::string_view kHasSegment =
 constexpr std::string_view kSlotRetainsWal =
     "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE restart_lsn <= $1::pg_lsn AND NOT temporary)";
 
-std::string record_of(const Layout& layout) {
-  return layout.in_state("slots");
+constexpr std::string_view kMadeFile = "slots", kAdoptedFile = "adopted_slots";
+
+std::set<std::string> read_slot_names(const std::string& path) {
+  auto text = os::read_data_file(path);
+  if (!text) return {};
+  std::vector<std::string> lines = split(*text, '\n');
+  if (lines.empty() || lines.front() != kFormat) return {};
+  std::set<std::string> names(lines.begin() + 1, lines.end());
+  names.erase("");
+  return names;
 }
 
-Result<void> write_made_slots(const Layout& layout, const std::set<std::string>& names) {
+Result<void> write_slot_names(const std::string& path, const std::set<std::string>& names) {
   std::string text(kFormat);
   text += "\n";
   for (const std::string& name : names) text += name + "\n";
-  auto written = os::write_if_different(record_of(layout), text);
+  auto written = os::write_if_different(path, text);
   if (!written) return std::unexpected(std::move(written.error()).context("while saving the list of managed slots"));
   return {};
+}
+
+// A name is in at most one of the two lists.
+Result<void> update_slot_record(const Layout& layout, const SlotRecord& added,
+                                const std::set<std::string>& removed = {}) {
+  const SlotRecord before = read_slot_record(layout);
+  SlotRecord record = before;
+  std::erase_if(record.made,
+                [&](const std::string& name) { return removed.contains(name) || added.adopted.contains(name); });
+  std::erase_if(record.adopted,
+                [&](const std::string& name) { return removed.contains(name) || added.made.contains(name); });
+  record.made.insert_range(added.made);
+  record.adopted.insert_range(added.adopted);
+  if (auto written = write_slot_names(layout.in_state(kMadeFile), record.made); !written) return written;
+  return record.adopted == before.adopted ? Result<void>()
+                                          : write_slot_names(layout.in_state(kAdoptedFile), record.adopted);
 }
 
 std::vector<std::optional<std::string>> with_both(const std::string& first, const std::string& second) {
@@ -102,24 +126,16 @@ Task<Result<void>> advance_logical_slot(Server& server, std::string name, Lsn to
 
 }  // namespace
 
-std::set<std::string> read_made_slots(const Layout& layout) {
-  auto text = os::read_data_file(record_of(layout));
-  if (!text) return {};
-  std::vector<std::string> lines = split(*text, '\n');
-  if (lines.empty() || lines.front() != kFormat) return {};
-  std::set<std::string> names(lines.begin() + 1, lines.end());
-  names.erase("");
-  return names;
+SlotRecord read_slot_record(const Layout& layout) {
+  return {read_slot_names(layout.in_state(kMadeFile)), read_slot_names(layout.in_state(kAdoptedFile))};
 }
 
 Task<Result<void>> sync_slots(Server& server, SlotWork work, BootTime deadline) {
   const Layout layout = server.settings().layout;
-  std::function<Result<void>()> note = [layout, make = work.make] {
-    std::set<std::string> names = read_made_slots(layout);
-    names.insert(make.begin(), make.end());
-    return write_made_slots(layout, names);
+  std::function<Result<void>()> note = [layout, work] {
+    return update_slot_record(layout, {work.make, work.adopt}, work.forget);
   };
-  if (!work.make.empty()) {
+  if (!work.make.empty() || !work.adopt.empty() || !work.forget.empty()) {
     auto noted = co_await server.on_files(std::move(note));
     if (!noted) co_return noted;
   }
@@ -144,11 +160,7 @@ Task<Result<void>> sync_slots(Server& server, SlotWork work, BootTime deadline) 
   }
   if (auto done = statements.result(); !done || work.drop.empty()) co_return done;
   std::function<Result<void>()> forget = [layout, drop = work.drop, make = work.make] {
-    std::set<std::string> names = read_made_slots(layout);
-    for (const std::string& name : drop) {
-      if (!make.contains(name)) names.erase(name);
-    }
-    return write_made_slots(layout, names);
+    return update_slot_record(layout, {make, {}}, {drop.begin(), drop.end()});
   };
   co_return co_await server.on_files(std::move(forget));
 }
@@ -157,9 +169,9 @@ Task<Result<void>> tend_logical_slots(Server& server, model::DeclaredSlots make,
                                       BootTime deadline) {
   const Layout layout = server.settings().layout;
   std::function<Result<void>()> note = [layout, make] {
-    std::set<std::string> names = read_made_slots(layout);
-    for (const auto& [name, kind] : make) names.insert(name);
-    return write_made_slots(layout, names);
+    SlotRecord added;
+    for (const auto& [name, kind] : make) added.made.insert(name);
+    return update_slot_record(layout, added);
   };
   if (!make.empty()) {
     auto noted = co_await server.on_files(std::move(note));
@@ -239,9 +251,34 @@ Task<void> advance_restartpoint(Server& server, net::PgConnection& source, HostP
   co_await local.run("CHECKPOINT", {}, "while performing a restartpoint");
 }
 
+// The copies are not ahead of the originals as they are now. Once this standby has flushed that far, a promotion here
+// cannot reuse WAL positions that a copy has already passed.
+Task<Result<void>> await_slot_positions(Server& server, net::PgConnection& source, std::set<std::string> names,
+                                        BootTime deadline) {
+  const std::string list = join(std::vector(names.begin(), names.end()), ",");
+  auto newest = co_await source.query(
+      "SELECT max(least(confirmed_flush_lsn, pg_current_wal_flush_lsn())) FROM pg_replication_slots "
+      "WHERE slot_name = ANY (string_to_array($1, ','))",
+      with(list), deadline);
+  if (!newest) co_return std::unexpected(std::move(newest.error()).context("while copying logical slots"));
+  const std::string position(newest->text(0, 0).value_or("0/0"));
+  for (;;) {
+    auto flushed = co_await server.query(
+        "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) >= $1::pg_lsn", with(position), deadline);
+    if (!flushed) co_return std::unexpected(flushed.error());
+    if (flushed->text(0, 0) == "t") co_return Result<void>{};
+    if (server.loop().after(100ms) >= deadline)
+      co_return fail(
+          Errc::timeout,
+          fmt::format("this member has not received the WAL up to {}, which a logical slot has passed", position));
+    co_await server.loop().sleep_for(20ms);
+  }
+}
+
 }  // namespace
 
-Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std::string> names, BootTime deadline) {
+Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std::string> names,
+                              std::set<std::string> undeclared, BootTime deadline) {
   auto at = parse_conn_url(conn_url);
   if (!at) co_return std::unexpected(at.error());
   const Settings& settings = server.settings();
@@ -267,6 +304,7 @@ Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std
     if (!state)
       co_return std::unexpected(
           std::move(state.error()).context(fmt::format("while copying the logical slot {}", name)));
+    if (state->empty()) continue;  // it was dropped
     // A copy that needs WAL from before this member's time would only fail its reader after a failover.
     const std::string restart(state->text(0, 1).value_or("0/0"));
     auto there = co_await server.query(std::string(kHasSegment), with(restart), deadline);
@@ -284,12 +322,13 @@ Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std
     if (auto bytes = from_hex(state->text(0, 0).value_or(""))) states[name] = std::move(*bytes);
   }
   if (states.empty()) co_return fail(Errc::not_found, "the primary does not have these logical slots yet");
+  if (auto received = co_await await_slot_positions(server, db, names, soon()); !received) co_return received;
   if (auto stopped = co_await server.stop(mode, 30s, deadline); !stopped) co_return stopped;
   const Layout layout = settings.layout;
-  std::function<Result<void>()> write = [layout, states] {
-    std::set<std::string> made = read_made_slots(layout);
-    for (const auto& [name, state] : states) made.insert(name);
-    if (auto noted = write_made_slots(layout, made); !noted) return noted;
+  std::function<Result<void>()> write = [layout, states, undeclared] {
+    SlotRecord added;
+    for (const auto& [name, state] : states) (undeclared.contains(name) ? added.adopted : added.made).insert(name);
+    if (auto noted = update_slot_record(layout, added); !noted) return noted;
     for (const auto& [name, state] : states) {
       if (auto written = write_slot(layout, name, state); !written) return written;
     }

@@ -19,16 +19,21 @@
 
 namespace pgdba::pg {
 
-// The names of the slots that pgdba created. Empty if a newer version wrote the record, so that nothing is dropped.
-// Blocking.
-std::set<std::string> read_made_slots(const Layout& layout);
+// The adopted names have a file of their own, because version 1.0 drops every undeclared slot that its file lists.
+struct SlotRecord {
+  std::set<std::string> made;     // created by pgdba
+  std::set<std::string> adopted;  // consumers' own slots, and copies of them
+};
+// A file that a newer version wrote counts as empty, so that nothing is dropped. Blocking.
+SlotRecord read_slot_record(const Layout& layout);
 
 struct SlotWork {
   SlotWork() = default;  // no aggregate: see net/task.h
   explicit SlotWork(std::set<std::string> only_make) : make(std::move(only_make)) {}
-  std::vector<std::string> drop;       // one that is in use stays
-  std::set<std::string> make;          // physical, with WAL reserved from now on
-  std::map<std::string, Lsn> advance;  // physical
+  std::vector<std::string> drop;        // one that is in use stays
+  std::set<std::string> make;           // physical, with WAL reserved from now on
+  std::map<std::string, Lsn> advance;   // physical
+  std::set<std::string> adopt, forget;  // only in the record
 };
 // SyncSlots: in this order.
 Task<Result<void>> sync_slots(Server& server, SlotWork work, BootTime deadline);
@@ -40,7 +45,8 @@ Task<Result<void>> tend_logical_slots(Server& server, model::DeclaredSlots make,
 
 // CopySlots, on a standby: copies the state of the primary's logical slots, which SQL cannot create here. Stops the
 // server once it has them; the next action starts it again.
-Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std::string> names, BootTime deadline);
+Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std::string> names,
+                              std::set<std::string> undeclared, BootTime deadline);
 
 // Whether the server there has removed the WAL segment that holds `next`.
 Task<Result<bool>> has_removed(Server& server, std::string conn_url, Lsn next, BootTime deadline);

@@ -2,7 +2,7 @@
 import pytest
 
 from harness.bootstrap_methods import Members
-from harness.commands import configure
+from harness.logical import enable_logical_decoding
 from harness.standby_clusters import Clusters
 
 
@@ -18,7 +18,4 @@ def members(site):
 
 @pytest.fixture
 def logical(fresh):
-    configure(fresh, "postgresql.parameters.wal_level=logical")
-    fresh.run("cluster", "restart", "--name", fresh.name, "--pending", "--yes", seconds=120)
-    fresh.wait_healthy()
-    return fresh
+    return enable_logical_decoding(fresh)

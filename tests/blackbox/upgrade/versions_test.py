@@ -85,8 +85,8 @@ def test_a_logical_slot_does_not_change_wal_level(old):
 
 def test_a_declared_slot_is_copied_after_logical_decoding_was_disabled(old):
     """The restart for the copy replayed that record again, which invalidated the copy."""
-    cluster = old(19, nodes=2)
-    leader, (replica,) = cluster.primary(), cluster.replicas()
+    cluster = old(19)
+    leader, (replica, _) = cluster.primary(), cluster.replicas()
     configure(cluster, "member_slots_ttl=0")  # the replica then stops without a restartpoint
     leader.sql("create table t (n int primary key)", 30)
     leader.sql("repack (concurrently) t", 60)
@@ -97,7 +97,7 @@ def test_a_declared_slot_is_copied_after_logical_decoding_was_disabled(old):
     leader.sql("insert into t values (1)", 60)
     wait_until("the replica has a copy", 100, lambda: replica.sql("table t") and replica.sql(valid)[0] == "1")
     cluster.wait_healthy()
-    manage(cluster, "switchover")
+    manage(cluster, "switchover", "--candidate", replica.name)
     assert replica.sql("select count(*) from pg_logical_slot_peek_changes('app', null, null) where data like '%INSERT%'", 30)[0] == "1"
 
 

@@ -274,6 +274,7 @@ TEST(Slots, that_postgresql_copies_are_left_to_it) {
   Server a;
   a.standby();
   a.config.slots["shop"] = {true, "shop", "pgoutput", true};
+  a.pg.syncs_slots = true;
   a.cluster.status = {model::Status{Lsn{}, {{"shop", Lsn{900 * kMb}}}, {}}, 1, 1, 0};
   EXPECT_TRUE(a.step().copy.empty());
   a.slot("shop").kind = a.config.slots["shop"];

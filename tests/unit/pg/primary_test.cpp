@@ -425,7 +425,7 @@ TEST_F(Primary, SmallActions) {
   EXPECT_EQ(a_.ask("select string_agg(slot_name || ' ' || (restart_lsn is not null), ',' order by slot_name) from "
                    "pg_replication_slots"),
             "b_1 true,c_d true");
-  EXPECT_EQ(read_made_slots(a_.server->settings().layout), (std::set<std::string>{"b_1", "c_d"}));
+  EXPECT_EQ(read_slot_record(a_.server->settings().layout).made, (std::set<std::string>{"b_1", "c_d"}));
   SlotWork drop;
   drop.drop = {"b_1"};
   ASSERT_TRUE(a_.ok(a_.run(sync_slots(*a_.server, drop, a_.in(10s)))));

@@ -231,6 +231,8 @@ TEST(ClusterJson, patronis_keys_round_trip) {
   }
   EXPECT_EQ(format_sync({}), R"({"leader":null,"quorum":0,"sync_standby":null})");
   EXPECT_EQ(format_status({}), R"({"optime":0})");
+  const Status with_slots{Lsn{9}, {{"feed", Lsn{8}}}, {}, {}, {{"feed", {5, "pgoutput", true, false}}}, {"lost"}};
+  EXPECT_EQ(value(parse_status(format_status(with_slots))), with_slots);
   FailoverRequest request{"a", "b", parse_utc("2026-11-23T13:01:02.5Z")};
   EXPECT_EQ(value(parse_failover(format_failover(request))), request);
   std::map<std::string, std::string> failsafe = {{"a", "http://a:8008/patroni"}, {"b", "http://b:8008/patroni"}};

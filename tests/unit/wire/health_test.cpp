@@ -71,6 +71,25 @@ TEST(Condition, derives_its_text_from_the_fields_and_leaves_their_values_alone) 
   EXPECT_EQ(model::next_command(condition("paused_without_primary"), " --name x"), "pgdba cluster resume --name x");
 }
 
+TEST_F(ClusterHealth, a_switchover_needs_a_copy_of_each_protected_slot) {
+  LogicalReplication& logical = nodes["a"].pgdba.emplace().logical;
+  logical.consumers = {{"feed", "shop", "active", 16, true}, {"ignored", "shop", "inactive"}};
+  logical.subscriptions = {{7, "meters", "shop", true, false, true, 3, 0}};
+  EXPECT_EQ(logical_replication_of(status()), logical);
+  const Action to_any{Action::Kind::switchover}, to_b{Action::Kind::switchover, {"b"}};
+  EXPECT_EQ(codes_of(check_action(status(), to_any).refusals), Codes{"would_lose_slot"});
+  EXPECT_TRUE(awaits_slot_copy(status(), to_any));
+  logical.consumers[0].copies = {"c"};
+  EXPECT_EQ(codes_of(check_action(status(), to_any).refusals), Codes{});
+  EXPECT_FALSE(awaits_slot_copy(status(), to_any));
+  EXPECT_EQ(codes_of(check_action(status(), to_b).refusals), Codes{"would_lose_slot"});
+  for (const Action& action :
+       {Action{Action::Kind::failover, {"b"}}, Action{.members = {"b"}, .allows_slot_loss = true}}) {
+    EXPECT_EQ(codes_of(check_action(status(), action).refusals), Codes{});
+    EXPECT_FALSE(awaits_slot_copy(status(), action));
+  }
+}
+
 TEST_F(ClusterHealth, follows_the_highest_severity) {
   EXPECT_EQ(judge_health(status()), Health::healthy);
   report_from("b", {condition("replay_paused")});
