@@ -21,9 +21,9 @@ std::string subscriptions_query(int major) {
       "   max(extract(epoch FROM last_msg_receipt_time - last_msg_send_time) * 1000)::bigint AS lag_ms"
       "   FROM pg_stat_subscription WHERE subid = s.oid AND relid IS NULL) w ORDER BY d.datname, s.subname",
       pg_has(major, PgFeature::subscription_error_counts)
-          // The name of the second column differs between versions.
-          ? "(SELECT apply_errors + sync_errors FROM pg_stat_get_subscription_stats(s.oid)"
-            " AS t(subid, apply_errors, sync_errors))"
+          // The columns differ between versions.
+          ? "(SELECT sum(value::bigint) FROM json_each_text(to_json(pg_stat_get_subscription_stats(s.oid)))"
+            " WHERE key LIKE '%error_count')"
           : "NULL");
 }
 
