@@ -89,7 +89,7 @@ void group_by_task(CLI::App& app) {
   };
   group("Create and manage clusters", {"up", "down", "cluster", "node"});
   group("Monitor and diagnose", {"status", "top", "doctor", "report", "ui", "logs"});
-  group("Connect", {"env", "psql", "app"});
+  group("Connect", {"env", "psql", "app", "import"});
   group("Stop and start services, and test failures", {"stop", "start", "kill", "freeze", "thaw"});
   group("Back up and restore", {"backup", "restore"});
 }
@@ -321,6 +321,7 @@ int main(int argc, char** argv, std::string_view commit) {
   add_cluster_commands(app, parsed);
   add_backup_commands(app, parsed);
   add_app_commands(app, parsed);
+  add_import_commands(app, parsed);
   add_node_commands(app, parsed);
   add_manual(app, parsed);
   group_by_task(app);

@@ -45,6 +45,7 @@ void add_rotate_passwords(CLI::App& group, Parsed& parsed);
 void add_node_commands(CLI::App& app, Parsed& parsed);     // node …
 void add_monitoring_commands(CLI::App& node, Parsed& parsed);
 void add_app_commands(CLI::App& app, Parsed& parsed);
+void add_import_commands(CLI::App& app, Parsed& parsed);
 void add_backup_commands(CLI::App& app, Parsed& parsed);   // backup … and restore
 
 // Options that many commands share.

@@ -151,6 +151,13 @@ void add_app_commands(CLI::App& app, Parsed& parsed) {
         ->type_name("S");
     add_consent(*command, parsed);
   }
+  create->add_option("--locale", options->locale, "Locale of the database (default: that of the cluster)")
+      ->type_name("LOCALE");
+  create->add_option("--icu-locale", options->icu_locale, "Sort text with this ICU locale, such as de-DE")
+      ->type_name("LOCALE");
+  create->add_flag("--createdb", options->createdb, "Allow the owner to create databases");
+  create->add_option("--password-file", options->password_file, "Read the owner's password from this file")
+      ->type_name("FILE");
   CLI::Option* jdbc = url->add_flag("--jdbc", options->jdbc, "Print the JDBC URL");
   url->add_flag("--replica", options->replica, "Print the URL that connects to a replica")->excludes(jdbc);
 }

@@ -1,7 +1,6 @@
 // `pgdba psql [--replica]`: becomes psql, connected to the leader or to a standby, with the password from the passfile.
 #include <fmt/format.h>
 #include <getopt.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -12,29 +11,13 @@
 #include "base/postgres_versions.h"
 #include "base/text.h"
 #include "cli/commands.h"
-#include "deploy/common/programs.h"
 #include "ops/action.h"
+#include "ops/client_programs.h"
 #include "os/packages.h"
 
 namespace pgdba::cli {
 
 namespace {
-
-// The cluster's folder, and with it the name of its programs' folder, belongs to the cluster's user. Root runs only what
-// nobody else can have put there.
-bool may_run(const std::string& program) {
-  if (::access(program.c_str(), X_OK) != 0) return false;
-  if (::getuid() != 0) return true;
-  char* real = ::realpath(program.c_str(), nullptr);
-  if (real == nullptr) return false;
-  std::string path = real;
-  ::free(real);
-  for (;; path.resize(path.rfind('/'))) {
-    struct stat info {};
-    if (::stat(path.empty() ? "/" : path.c_str(), &info) != 0 || info.st_uid != 0 || (info.st_mode & 022) != 0) return false;
-    if (path.empty()) return true;
-  }
-}
 
 // target_session_attrs can neither select a standby leader nor reject a primary without the leader lock. Therefore the
 // leader comes first, or last for `replica`, and during a pause, members that may have been promoted by hand are removed.
@@ -75,12 +58,6 @@ Outcome<void> keep_replicas(CommandContext& context, const Deployment& deploymen
   });
   if (hosts.empty()) return give_up(Exit::failed, "no replica is streaming", "pgdba status");
   return {};
-}
-
-// An unreadable version counts as the newest.
-int major_of_psql(const std::string& program) {
-  const auto words = split(deploy::run_for_output({program, "--version"}, deploy::kQuickProgram).value_or(""), ' ');  // "psql (PostgreSQL) 13.22"
-  return words.size() < 3 ? kNewestMajor : static_cast<int>(parse_int(words[2].substr(0, 2)).value_or(kNewestMajor));
 }
 
 // Returns the database name in psql's arguments, as a pointer into them; null if there is none.
@@ -134,9 +111,9 @@ Done psql(CommandContext& context, const PsqlOptions& options) {
   if (!launch) return std::unexpected(launch.error());
   if (!launch->warning.empty() && context.terminal.interactive() && ::isatty(STDERR_FILENO) != 0) context.terminal.warn(launch->warning);
   const std::string own = launch->bin_dir + "/psql";
-  const std::string program = !launch->bin_dir.empty() && may_run(own) ? own : "psql";
+  const std::string program = !launch->bin_dir.empty() && ops::may_run(own) ? own : "psql";
   const bool standby = select_hosts(context, **found, options.replica, launch->connections.members);
-  const int major = program == own && launch->pg_major != 0 ? launch->pg_major : major_of_psql(program);
+  const int major = program == own && launch->pg_major != 0 ? launch->pg_major : ops::client_major(program).value_or(kNewestMajor);
   const bool selects_roles = pg_has(major, PgFeature::session_attrs_primary_standby);
   const bool lists_replicas = options.replica && !standby && !selects_roles;
   if (lists_replicas) {

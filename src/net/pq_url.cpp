@@ -23,4 +23,15 @@ Result<void> log_in_with_url(const std::string& url, const Secret& password) {
   return fail(Errc::unavailable, std::move(message));
 }
 
+Result<std::map<std::string, std::string>> parse_connection_string(const std::string& text) {
+  const std::unique_ptr<PQconninfoOption, void (*)(PQconninfoOption*)> options(PQconninfoParse(text.c_str(), nullptr),
+                                                                               PQconninfoFree);
+  if (!options) return fail(Errc::invalid, "it is malformed or has an unknown parameter");
+  std::map<std::string, std::string> out;
+  for (const PQconninfoOption* option = options.get(); option->keyword != nullptr; ++option) {
+    if (option->val != nullptr) out[option->keyword] = option->val;
+  }
+  return out;
+}
+
 }  // namespace pgdba::net

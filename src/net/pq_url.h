@@ -1,6 +1,7 @@
-// A login with a connection URL, exactly as an application that uses libpq would make it. Blocking.
+// Connection URLs, interpreted by libpq.
 #pragma once
 
+#include <map>
 #include <string>
 
 #include "base/error.h"
@@ -8,7 +9,10 @@
 
 namespace pgdba::net {
 
-// Each host gets the URL's connect_timeout, or five seconds.
+// Logs in as an application would. Blocking. Each host gets the URL's connect_timeout, or five seconds.
 Result<void> log_in_with_url(const std::string& url, const Secret& password);
+
+// The parameters that a URL or a keyword/value string sets. The error does not quote the text, which may be secret.
+Result<std::map<std::string, std::string>> parse_connection_string(const std::string& text);
 
 }  // namespace pgdba::net

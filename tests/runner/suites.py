@@ -94,6 +94,7 @@ LONG_OBSTACLES = {
     **dict.fromkeys(("long-advice", "long-copies", "long-healing", "long-package", "long-progress", "long-released", "long-servers", "long-stress",
                      "long-timeouts"), machine.lacks_root),
     **dict.fromkeys(("long-conda", "long-dist", "long-life", "long-upgrade"), lacks_root_or_micromamba),
+    "long-import": machine.lacks_micromamba,
 }
 LONG_WITH_MANUAL = ("long-backup", "long-dist", "long-docker", "long-matrix", "long-monitoring", "long-package", "long-servers", "long-upgrade")
 LONG_RANDOM = ("long-differential", "long-healing", "long-life-3", "long-life-4", "long-oracle", "long-recovery-1", "long-stress")

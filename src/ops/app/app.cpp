@@ -8,6 +8,8 @@
 #include "net/password.h"
 #include "ops/action.h"
 #include "ops/app/app_login.h"
+#include "ops/app/password_file.h"
+#include "ops/app/superuser_access.h"
 #include "ops/standby_cluster.h"
 
 namespace pgdba::ops {
@@ -32,6 +34,8 @@ class AppCommand {
  private:
   Outcome<void> connect();
   Outcome<void> load(bool lock);
+  Outcome<void> read_password();
+  Outcome<void> choose_locale();
   [[nodiscard]] Outcome<void> check_conflicts() const;
   [[nodiscard]] Outcome<void> check_not_locked() const;
   [[nodiscard]] AppRoleState state_of(bool read_only) const { return read_only ? app_.reader : app_.owner; }
@@ -47,8 +51,9 @@ class AppCommand {
   const AppOptions& options_;
   std::unique_ptr<ClusterAction> action_;
   deploy::AdminSession session_;
-  deploy::Connections connections_;
-  net::PgTarget primary_;
+  SuperuserAccess superuser_;
+  DatabaseLocale locale_;
+  Secret owner_password_;  // empty: generate one
   AppState app_;
 };
 
@@ -60,25 +65,11 @@ Outcome<void> AppCommand::connect() {
   auto begun = ClusterAction::begin(context_, options_.target);
   if (!begun) return std::unexpected(begun.error());
   action_ = std::move(*begun);
-  const Deployment& deployment = *action_->deployment;
-  const Sight& status = action_->before;
-  const auto known = deployment.connections();
-  for (size_t i = 0; i < status.members.size(); ++i) {
-    const deploy::ConnectionInfo member = deployment.member_connection(status, i);
-    if (member.closed.empty()) connections_.members.push_back(member.target);
-    if (status.leader != member.member) continue;
-    if (!member.closed.empty() && !known) return std::unexpected(known.error());
-    primary_ = member.target;
-  }
-  if (primary_.host.empty())
-    return give_up(Exit::unreachable, "the cluster has no reachable leader", action_->status_command());
-  if (known) connections_ = *known;
-  net::forget_libpq_environment();
-  return session_.connect(primary_).transform_error([&](Error error) {
-    return as_failure(std::move(error).context("could not connect to the primary as a superuser"),
-                      deployment.files().passfile.empty()
-                          ? "the same command with a superuser in PGUSER, and PGPASSWORD or PGPASSFILE"
-                          : action_->status_command());
+  auto found = find_superuser_access(*action_);
+  if (!found) return std::unexpected(found.error());
+  superuser_ = std::move(*found);
+  return session_.connect(superuser_.primary).transform_error([&](Error error) {
+    return superuser_login_failure(*action_, std::move(error));
   });
 }
 
@@ -97,6 +88,29 @@ Outcome<void> AppCommand::load(bool lock) {
   if (!app) return std::unexpected(as_failure(app.error(), action_->status_command()));
   app_ = std::move(*app);
   return {};
+}
+
+Outcome<void> AppCommand::read_password() {
+  if (options_.password_file.empty()) return {};
+  return read_password_file(options_.password_file).transform([&](Secret found) {
+    owner_password_ = std::move(found);
+  });
+}
+
+Outcome<void> AppCommand::choose_locale() {
+  if (options_.locale.empty() && options_.icu_locale.empty()) return {};
+  locale_ = {.collate = options_.locale, .ctype = options_.locale};
+  if (!options_.icu_locale.empty()) {
+    locale_.provider = "icu";
+    locale_.provider_locale = options_.icu_locale;
+  }
+  if (app_.database_owner.empty()) return check_locale(context_.loop, superuser_.members, locale_);
+  const auto equal = database_has_locale(session_, app_.name, locale_);
+  if (!equal) return std::unexpected(as_failure(equal.error(), action_->status_command()));
+  if (*equal) return {};
+  return give_up(Exit::refused,
+                 fmt::format("database {} already exists with another locale, which cannot be changed", app_.name),
+                 "the same command with another name");
 }
 
 Outcome<void> AppCommand::check_conflicts() const {
@@ -142,9 +156,9 @@ Outcome<void> AppCommand::check_not_locked() const {
 
 AppLogin AppCommand::login_of(bool read_only) const {
   const std::string role = read_only ? app_.reader_name() : app_.name;
-  const deploy::Urls urls = connections_.urls(role, app_.name);
-  deploy::Url url = connections_.poolers.empty() ? urls : urls.pooler;
-  if (read_only && connections_.poolers.empty()) {
+  const deploy::Urls urls = superuser_.connections.urls(role, app_.name);
+  deploy::Url url = superuser_.connections.poolers.empty() ? urls : urls.pooler;
+  if (read_only && superuser_.connections.poolers.empty()) {
     // The sessions of this role are read-only on the primary too. PgJDBC cannot tell them from those on a standby.
     // Nor can libpq 13, with which the URL is tested if this system has no newer one.
     const bool selects_primary = pg_has(net::libpq_major(), PgFeature::session_attrs_primary_standby);
@@ -161,7 +175,7 @@ Result<void> AppCommand::create_objects(const AppLogin& login) {
     context_.progress.phase("created role " + login.role);
   }
   if (!login.read_only && app_.database_owner.empty()) {
-    if (auto done = session_.execute(create_app_database_sql(app_)); !done) return done;
+    if (auto done = session_.execute(create_app_database_sql(app_.name, locale_)); !done) return done;
     context_.progress.phase("created database " + app_.name);
   }
   if (auto granted = grant_missing(login); !granted) return std::unexpected(granted.error());
@@ -170,7 +184,7 @@ Result<void> AppCommand::create_objects(const AppLogin& login) {
 
 // Returns the statements, which a dry run does not execute.
 Result<std::vector<std::string>> AppCommand::grant_missing(const AppLogin& login) {
-  net::PgTarget target = primary_;
+  net::PgTarget target = superuser_.primary;
   target.dbname = app_.name;
   deploy::AdminSession database(context_.loop, from_seconds(options_.timeout_s));
   const auto find = [&] { return missing_app_privileges(database, app_, login.read_only); };
@@ -199,7 +213,7 @@ Result<std::string> AppCommand::repair(const AppLogin& login) {
 }
 
 Result<void> AppCommand::set_password(AppLogin& login) {
-  auto password = deploy::generate_secret();
+  auto password = login.read_only || owner_password_.empty() ? deploy::generate_secret() : owner_password_;
   if (!password) return std::unexpected(password.error());
   login.password = std::move(*password);
   const auto verifier = net::scram_verifier(login.password, login.role);
@@ -220,7 +234,8 @@ void AppCommand::verify(AppAccess& access) {
   }
   for (const AppLogin& login : access.logins) {
     if (login.password.empty()) continue;
-    const auto verified = verify_app_login(context_, connections_.poolers, primary_, options_, login);
+    const auto verified =
+        verify_app_login(context_, superuser_.connections.poolers, superuser_.primary, options_, login);
     if (verified) continue;
     if (access.unverified) context_.progress.failure(*access.unverified);
     access.unverified = verified.error();
@@ -233,12 +248,15 @@ void AppCommand::verify(AppAccess& access) {
 }
 
 Outcome<AppAccess> AppCommand::create() {
-  if (auto ready = load(true).and_then([&] { return check_conflicts(); }); !ready)
-    return std::unexpected(ready.error());
+  const auto ready =
+      read_password().and_then([&] { return load(true); }).and_then([&] { return check_conflicts(); }).and_then([&] {
+        return choose_locale();
+      });
+  if (!ready) return std::unexpected(ready.error());
   const auto failure = [&](const Error& error) {
     return std::unexpected(as_failure(error, command("create", options_.read_only)));
   };
-  AppAccess access{{login_of(false)}, primary_.sslrootcert, {}};
+  AppAccess access{{login_of(false)}, superuser_.primary.sslrootcert, {}};
   if (options_.read_only || app_.reader == AppRoleState::complete) access.logins.push_back(login_of(true));
   std::string plan = app_.database_owner.empty() ? fmt::format("would create database {}\n", app_.name) : "";
   std::string completion;
@@ -246,6 +264,8 @@ Outcome<AppAccess> AppCommand::create() {
     if (state_of(login.read_only) == AppRoleState::complete) {
       context_.progress.say(fmt::format("role {} already exists; for a new password, run: {}", login.role,
                                         command("rotate", login.read_only)));
+      if (!login.read_only && !owner_password_.empty())
+        context_.progress.warn("--password-file has no effect on an existing role");
       const auto repaired = repair(login);
       if (!repaired) return failure(repaired.error());
       plan += *repaired;
@@ -258,6 +278,11 @@ Outcome<AppAccess> AppCommand::create() {
       completion += complete_app_role_sql(login.role, login.read_only);
     }
   }
+  if (options_.createdb && !app_.owner_creates_databases) {
+    const std::string statement = fmt::format("ALTER ROLE {} CREATEDB;", net::quote_identifier(app_.name));
+    plan += fmt::format("would run {}\n", statement);
+    completion += statement;
+  }
   if (context_.progress.dry_run()) {
     context_.progress.plan(plan.empty() ? "would change nothing\n" : plan);
     return AppAccess();
@@ -265,6 +290,7 @@ Outcome<AppAccess> AppCommand::create() {
   if (completion.empty()) return access;
   verify(access);
   if (auto done = session_.execute(completion); !done) return failure(done.error());
+  if (!owner_password_.empty()) access.logins.front().password = {};  // the caller has it, and logs must not
   return access;
 }
 
@@ -277,7 +303,7 @@ Outcome<AppAccess> AppCommand::url(bool lock) {
     return give_up(Exit::refused,
                    (app_.database_owner.empty() ? "database " + app_.name : "role " + login.role) + " is not set up",
                    command("create", options_.read_only));
-  return AppAccess{{login}, primary_.sslrootcert, {}};
+  return AppAccess{{login}, superuser_.primary.sslrootcert, {}};
 }
 
 Outcome<AppAccess> AppCommand::rotate() {

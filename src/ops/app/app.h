@@ -17,6 +17,8 @@ struct AppOptions {
   deploy::TargetOptions target;
   std::string name;
   bool read_only = false;  // create: also the read-only role; url, rotate: that role instead of the owner
+  std::string locale, icu_locale, password_file;  // create
+  bool createdb = false;
   double timeout_s = 30;
 };
 

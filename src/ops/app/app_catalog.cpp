@@ -66,14 +66,15 @@ AppRoleState app_role_state(std::optional<std::string_view> comment, bool read_o
 Result<std::vector<AppState>> query_apps(deploy::AdminSession& session, const std::string& names) {
   const auto rows = session.query(fmt::format(
       R"(WITH roles AS (
-  SELECT rolname, rolcanlogin, coalesce(shobj_description(oid, 'pg_authid'), '') AS comment FROM pg_roles)
+  SELECT rolname, rolcanlogin, rolcreatedb, coalesce(shobj_description(oid, 'pg_authid'), '') AS comment FROM pg_roles)
 SELECT app, (SELECT comment FROM roles WHERE rolname = app) AS owner,
        (SELECT comment FROM roles WHERE rolname = app || '_ro') AS reader,
        (SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = app) AS database_owner,
        EXISTS (SELECT FROM pg_database WHERE datname = app || '_ro') AS alias_is_taken,
        (SELECT NOT rolcanlogin FROM roles WHERE rolname = app) AS owner_is_locked,
        (SELECT NOT rolcanlogin FROM roles WHERE rolname = app || '_ro') AS reader_is_locked,
-       (SELECT datconnlimit = 0 FROM pg_database WHERE datname = app) AS database_is_locked
+       (SELECT datconnlimit = 0 FROM pg_database WHERE datname = app) AS database_is_locked,
+       (SELECT rolcreatedb FROM roles WHERE rolname = app) AS createdb
 FROM ({}) AS apps(app) ORDER BY app)",
       names));
   if (!rows) return std::unexpected(rows.error());
@@ -83,7 +84,8 @@ FROM ({}) AS apps(app) ORDER BY app)",
                    app_role_state(rows->text(i, "reader"), true),
                    std::string(rows->text(i, "database_owner").value_or("")),
                    rows->boolean(i, "alias_is_taken") == true, rows->boolean(i, "owner_is_locked") == true,
-                   rows->boolean(i, "reader_is_locked") == true, rows->boolean(i, "database_is_locked") == true});
+                   rows->boolean(i, "reader_is_locked") == true, rows->boolean(i, "database_is_locked") == true,
+                   rows->boolean(i, "createdb") == true});
   }
   return out;
 }
@@ -128,8 +130,9 @@ std::string complete_app_role_sql(const std::string& role, bool read_only) {
 }
 
 // The limit keeps other roles out until their privileges are revoked.
-std::string create_app_database_sql(const AppState& app) {
-  return fmt::format("CREATE DATABASE {0} OWNER {0} CONNECTION LIMIT 0", net::quote_identifier(app.name));
+std::string create_app_database_sql(const std::string& name, const DatabaseLocale& locale) {
+  return fmt::format("CREATE DATABASE {0} OWNER {0} CONNECTION LIMIT 0{1}", net::quote_identifier(name),
+                     locale.clauses());
 }
 
 std::string open_app_database_sql(const AppState& app) {

@@ -9,6 +9,7 @@
 
 #include "base/outcome.h"
 #include "deploy/admin_session.h"
+#include "ops/app/database_locale.h"
 
 namespace pgdba::ops {
 
@@ -21,6 +22,7 @@ struct AppState {
   bool alias_is_taken = false;                             // a database is named NAME_ro
   bool owner_is_locked = false, reader_is_locked = false;  // NOLOGIN
   bool database_is_locked = false;                         // CONNECTION LIMIT 0
+  bool owner_creates_databases = false;
 
   [[nodiscard]] std::string reader_name() const { return name + "_ro"; }
 };
@@ -31,7 +33,7 @@ Result<std::vector<AppState>> read_apps(deploy::AdminSession& session);
 
 std::string create_app_role_sql(const std::string& role, bool read_only);
 std::string complete_app_role_sql(const std::string& role, bool read_only);
-std::string create_app_database_sql(const AppState& app);
+std::string create_app_database_sql(const std::string& name, const DatabaseLocale& locale);
 std::string open_app_database_sql(const AppState& app);
 // The statements that give a role its documented privileges. `database` is connected to the application's database.
 Result<std::vector<std::string>> missing_app_privileges(deploy::AdminSession& database, const AppState& app,
