@@ -30,7 +30,7 @@ class Checklist {
  private:
   struct Check {
     std::string name;
-    Severity severity;
+    Severity severity = Severity::refusal;
     std::string finding, fix;
   };
   std::vector<Check> checks_;

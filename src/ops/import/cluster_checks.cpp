@@ -20,9 +20,24 @@ SELECT collname, collnamespace = 'pg_catalog'::regnamespace AS predefined,
 FROM pg_collation c WHERE collnamespace <> 'pg_catalog'::regnamespace
   OR oid IN (SELECT refobjid FROM pg_depend WHERE refclassid = c.tableoid AND objid >= 16384))";
 
-Result<std::vector<std::string>> missing_in_cluster(ImportRun& run, const std::vector<std::string>& names,
-                                                    std::string_view available) {
-  return run.cluster.column(fmt::format("SELECT unnest({}) EXCEPT {} ORDER BY 1", text_array(names), available));
+Result<std::vector<std::string>> missing_on(Database& server, const std::vector<std::string>& names,
+                                            std::string_view available) {
+  return server.column(fmt::format("SELECT unnest({}) EXCEPT {} ORDER BY 1", text_array(names), available));
+}
+
+Result<std::vector<std::string>> missing_extensions(ImportRun& run) {
+  auto names = run.source.column("SELECT extname FROM pg_extension");
+  if (!names) return names;
+  std::vector<std::string> out;
+  for (const deploy::ConnectionInfo& member : run.superuser.members) {
+    Database server(run.context.loop, member.member);
+    auto missing = server.connect(deploy::with_admin_settings(member.target)).and_then([&] {
+      return missing_on(server, *names, "SELECT name FROM pg_available_extensions");
+    });
+    if (!missing) return missing;
+    for (const std::string& name : *missing) out.push_back(fmt::format("{} on {}", name, member.member));
+  }
+  return out;
 }
 
 void check_disks(const ImportRun& run, int64_t bytes, Checklist& checks) {
@@ -90,9 +105,7 @@ Result<void> check_destination(ImportRun& run, int64_t bytes, Checklist& checks)
 }
 
 Result<void> check_compatibility(ImportRun& run, const DatabaseLocale& locale, Checklist& checks) {
-  const auto extensions = run.source.column("SELECT extname FROM pg_extension").and_then([&](const auto& names) {
-    return missing_in_cluster(run, names, "SELECT name FROM pg_available_extensions");
-  });
+  const auto extensions = missing_extensions(run);
   if (!extensions) return std::unexpected(extensions.error());
   checks.add("extensions", Severity::refusal, "these extensions are not installed in the cluster", *extensions,
              "install their packages on every member, or drop them on the source");
@@ -104,7 +117,7 @@ Result<void> check_compatibility(ImportRun& run, const DatabaseLocale& locale, C
     if (used->boolean(i, "predefined") == true) predefined.push_back(cell(*used, i, "collname"));
   }
   checks.add("locales", check_locale(run.context.loop, run.superuser.members, locale, std::move(locales)));
-  const auto collations = missing_in_cluster(run, predefined, "SELECT collname FROM pg_collation");
+  const auto collations = missing_on(run.cluster, predefined, "SELECT collname FROM pg_collation");
   if (!collations) return std::unexpected(collations.error());
   checks.add(
       "collations", Severity::refusal, "the cluster lacks these collations", *collations,

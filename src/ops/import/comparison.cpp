@@ -157,7 +157,7 @@ Result<bool> OnlineComparison::take_equal_snapshots(const SourceTable& table) {
 
 // Returns false if the table was too busy.
 Result<bool> OnlineComparison::compare_snapshots(const KeyRange& whole) {
-  const auto taken = catch_up(run_, run_.timeout()).and_then([&] { return take_equal_snapshots(*whole.table); });
+  auto taken = catch_up(run_, run_.timeout()).and_then([&] { return take_equal_snapshots(*whole.table); });
   if (!taken) return taken;
   if (!*taken) return run_.source.execute("ROLLBACK", 10s, 1).transform([] { return false; });
   const std::string query = checksum_query(whole, 0) + "; ROLLBACK";

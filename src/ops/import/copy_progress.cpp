@@ -61,10 +61,9 @@ Result<void> CopyMonitor::restart_tables_without_slot() {
 
 Result<void> CopyMonitor::inspect(const ImportStatus& status) {
   ImportStatus slot;
-  const auto healthy =
-      read_slot_state(run_, slot).and_then([&] { return require_unchanged_schema(run_); }).and_then([&] {
-        return restart_tables_without_slot();
-      });
+  auto healthy = read_slot_state(run_, slot).and_then([&] { return require_unchanged_schema(run_); }).and_then([&] {
+    return restart_tables_without_slot();
+  });
   if (!healthy) return healthy;
   const double share = share_copied(status), gained = share - first_->second;
   const double elapsed = std::chrono::duration<double>(run_.context.loop.now() - first_->first).count();
@@ -171,10 +170,10 @@ Result<void> complete_copy(ImportRun& run) {
     if (auto copied = monitor.follow().and_then([&] { return require_unchanged_schema(run); }); !copied) return copied;
     run.progress.phase("copied the tables");
     const BootTime began = run.context.loop.now();
-    const auto done = build_deferred_indexes(run)
-                          .and_then([&] { return refresh_materialized_views(run); })
-                          .and_then([&] { return analyze_database(run); })
-                          .and_then([&] { return run.enter(Phase::replicating); });
+    auto done = build_deferred_indexes(run)
+                    .and_then([&] { return refresh_materialized_views(run); })
+                    .and_then([&] { return analyze_database(run); })
+                    .and_then([&] { return run.enter(Phase::replicating); });
     // A failover after a long build gets the whole timeout again.
     if (run.context.loop.now() > began + run.timeout()) run.note_progress();
     return done;

@@ -72,7 +72,7 @@ Result<void> Cutover::prepare() {
 
 // Once the subscription is disabled, any further write stays in the slot, where it is found later.
 Result<void> Cutover::finish_in_pause() {
-  const auto stopped = catch_up(run_, kDataTimeout).and_then([&] { return disable_subscription(run_); });
+  auto stopped = catch_up(run_, kDataTimeout).and_then([&] { return disable_subscription(run_); });
   if (!stopped) return stopped;
   // The digest comes first, so that it cannot include a write that the copy lacks.
   auto digest = read_unpublished_digest(run_, tables_);
@@ -95,7 +95,7 @@ Outcome<void> Cutover::perform() {
     if (auto done = resume_source(run_).and_then([&] { return run_.save(); }); !done) return failed(done.error());
   }
   if (auto passed = check(); !passed || run_.progress.dry_run()) return passed;
-  const auto confirmed = run_.progress.confirm(fmt::format(
+  auto confirmed = run_.progress.confirm(fmt::format(
       "The source of {} will become read-only, and its sessions will be terminated. Continue?", run_.record.app));
   if (!confirmed) return confirmed;
   if (auto done = prepare(); !done) return failed(done.error());

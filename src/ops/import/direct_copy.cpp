@@ -33,13 +33,13 @@ Result<void> SequenceCopier::copy() {
 }
 
 Result<void> copy_table(ImportRun& run, const SourceTable& table) {
-  const auto begun = run.source
-                         .execute(fmt::format("BEGIN; DECLARE c NO SCROLL CURSOR FOR SELECT {} FROM ONLY {} {}",
-                                              table.stored_columns, table.name, table.filter))
-                         .and_then([&] {
-                           return run.target.execute(
-                               fmt::format("BEGIN; DELETE FROM ONLY {} {}", table.name, table.filter), kDataTimeout);
-                         });
+  auto begun = run.source
+                   .execute(fmt::format("BEGIN; DECLARE c NO SCROLL CURSOR FOR SELECT {} FROM ONLY {} {}",
+                                        table.stored_columns, table.name, table.filter))
+                   .and_then([&] {
+                     return run.target.execute(fmt::format("BEGIN; DELETE FROM ONLY {} {}", table.name, table.filter),
+                                               kDataTimeout);
+                   });
   if (!begun) return begun;
   constexpr size_t kBytesPerInsert = 4 << 20;
   for (size_t count = 10;;) {

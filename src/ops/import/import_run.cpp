@@ -84,7 +84,7 @@ Outcome<void> ImportRun::open_existing(bool lock) {
 // The lock also waits for a statement that a killed command left running.
 Result<void> ImportRun::lock_and_load() {
   if (locks_) {
-    const auto locked = cluster.execute(
+    auto locked = cluster.execute(
         fmt::format("SET LOCAL lock_timeout = '5s'; SELECT pg_advisory_lock(hashtext('pgdba import'), hashtext({}))",
                     net::quote_literal(record.app)));
     if (!locked && locked.error().code == Errc::conflict)
@@ -151,7 +151,7 @@ Result<void> ImportRun::connect_source(int connections) {
 Result<void> ImportRun::retry(const std::function<Result<void>()>& step) {
   note_progress();
   for (Wait wait(BootTime::max(), 500ms);;) {
-    const auto done = (cluster.is_open() ? Result<void>() : reconnect_cluster()).and_then(step);
+    auto done = (cluster.is_open() ? Result<void>() : reconnect_cluster()).and_then(step);
     if (done) return done;
     const Errc code = done.error().code;
     if ((code != Errc::unavailable && code != Errc::timeout) || stalled()) return done;

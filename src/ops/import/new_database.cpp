@@ -82,7 +82,7 @@ Result<void> refresh_materialized_views(ImportRun& run) {
   if (!views) return std::unexpected(views.error());
   for (const std::string& view : *views) {
     // The contents can depend on the database's settings, which this session has overridden.
-    const auto done = run.target.execute(
+    auto done = run.target.execute(
         fmt::format("SET LOCAL search_path = \"$user\", public; SET LOCAL row_security = on; SET LOCAL TimeZone TO "
                     "DEFAULT; REFRESH MATERIALIZED VIEW {0}; ANALYZE {0}",
                     view),
@@ -119,7 +119,7 @@ Result<void> drop_database_and_roles(ImportRun& run) {
                   net::quote_literal(run.record.app)));
   if (auto done = drop.and_then([&](const std::string& sql) { return run.cluster.execute(sql); }); !done) return done;
   for (const std::string& role : run.record.created_roles) {
-    const auto done = run.cluster.execute("DROP ROLE IF EXISTS " + net::quote_identifier(role));
+    auto done = run.cluster.execute("DROP ROLE IF EXISTS " + net::quote_identifier(role));
     if (!done && !run.cluster.is_open()) return done;
     if (!done) run.progress.warn(fmt::format("role {} is kept: {}", role, done.error().text));
   }

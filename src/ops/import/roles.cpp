@@ -183,11 +183,11 @@ Result<void> copy_privileges_and_settings(ImportRun& run, const RolePlan& plan) 
   const std::string app = net::quote_literal(run.record.app), imported = text_array(plan.imported());
   const auto has_grant_options = run.cluster.value(
       "SELECT count(*) > 0 FROM pg_attribute WHERE attrelid = 'pg_auth_members'::regclass AND attname = 'set_option'");
-  const auto granted = has_grant_options
-                           .and_then([&](const std::string& has) {
-                             return run.source.column(fmt::format(kPrivilegesQuery, app, imported, has == "t"));
-                           })
-                           .and_then([&](const auto& statements) { return run.target.execute_in_batches(statements); });
+  auto granted = has_grant_options
+                     .and_then([&](const std::string& has) {
+                       return run.source.column(fmt::format(kPrivilegesQuery, app, imported, has == "t"));
+                     })
+                     .and_then([&](const auto& statements) { return run.target.execute_in_batches(statements); });
   if (!granted) return granted;
   const auto settings =
       run.source.query(fmt::format(kSettingsQuery, app, imported, text_array(run.record.created_roles)));

@@ -168,7 +168,7 @@ Result<void> Start::verify_offline_copy() {
 }
 
 Outcome<void> Start::copy_offline() {
-  const auto confirmed = run_.progress.confirm(fmt::format(
+  auto confirmed = run_.progress.confirm(fmt::format(
       "The source will become read-only now, and {} will accept writes only after the whole copy. Continue?",
       run_.record.app));
   if (!confirmed) return confirmed;
@@ -186,9 +186,9 @@ Outcome<void> begin_import(ImportRun& run) {
   Start start(run);
   if (auto passed = start.check(); !passed || run.progress.dry_run()) return passed;
   run.progress.phase("passed the checks");
-  const auto done = run.options.offline ? start.copy_offline()
-                                        : start.prepare_replication().transform_error(
-                                              [](const Error& error) { return as_failure(error, "the same command"); });
+  auto done = run.options.offline ? start.copy_offline()
+                                  : start.prepare_replication().transform_error(
+                                        [](const Error& error) { return as_failure(error, "the same command"); });
   if (done || done.error().exit == Exit::partly) return done;
   return std::unexpected(abandon_import(run, done.error()));
 }

@@ -81,6 +81,7 @@ def test_a_refusal_names_every_problem_and_changes_nothing(cluster, source):
         "terminating sessions", "replication privilege", "access from the members"}
     assert "type without equality such as json: public.keyless" in run_import(cluster, *start, "--keyless", "full", code=3).err
     source.sql("unfit", "rollback prepared 'open'")
+    source.sql("unfit", "alter role unfit reset all")
     assert "PGDBA_SOURCE_PASSWORD" in run_import(cluster, *start, password="", code=1).json()["error"]
     assert "contains a password" in run_import(cluster, "start", "postgresql://a:secret@127.0.0.1/b", "--app", "unfit", code=2).json()["error"]
     (role,) = app(cluster, "create", "pooled")["roles"]
@@ -118,7 +119,8 @@ def test_a_write_after_the_cutover_is_reported(cluster, source):
 
 
 def test_offline_import_with_another_owner_and_large_objects(cluster, source):
-    source.create("old", "create table t (a json); insert into t values ('{}'); select lo_from_bytea(4711, 'abc')", "encoding 'LATIN1' locale 'C'", owner="boss")
+    source.create("old", "create table t (a json); insert into t values ('{}'); select lo_from_bytea(4711, 'abc')",
+                  "encoding 'LATIN1' locale 'C'", owner="boss")
     source.sql("old", "alter role boss noreplication")
     assert run_import(cluster, "start", source.url("old", "boss"), "--app", "renamed", "--offline", "--yes").json()["phase"] == "done"
     (owner,) = app(cluster, "rotate", "renamed", "--yes")["roles"]
