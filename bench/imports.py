@@ -26,7 +26,7 @@ def measure(megabytes: int, tables: int, jobs: int) -> tuple[float, float, float
         if tables > 2000:
             source.sql("postgres", "alter system set max_locks_per_transaction = 512")
             source.control("restart")
-            cluster.run("cluster", "config", "set", "--pg", "max_locks_per_transaction=512", "--name", cluster.name, "--yes")
+            cluster.run("cluster", "config", "set", "postgresql.parameters.max_locks_per_transaction=512", "--name", cluster.name, "--yes")
             cluster.run("cluster", "restart", "--pending", "--name", cluster.name, "--yes", seconds=300)
         imports.create_accounts(source, "shop", tables, max(megabytes * ROWS_PER_MEGABYTE // tables, 2))
         began = time.monotonic()

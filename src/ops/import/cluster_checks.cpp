@@ -128,15 +128,15 @@ Result<void> check_compatibility(ImportRun& run, const DatabaseLocale& locale, C
 
 Result<void> check_subscriber(ImportRun& run, size_t tables, Checklist& checks) {
   // CREATE SUBSCRIPTION locks all tables in one transaction.
-  const auto settings = run.cluster.column(
-      fmt::format("SELECT format('--pg %s=%s', name, needed) FROM (VALUES ('max_locks_per_transaction', "
-                  "{} / current_setting('max_connections')::int + 1), ('max_sync_workers_per_subscription', 1), "
-                  "('max_logical_replication_workers', (SELECT count(*) + 2 FROM pg_subscription WHERE subenabled))) "
-                  "AS v(name, needed) WHERE current_setting(name)::int < needed",
-                  tables));
+  const auto settings = run.cluster.column(fmt::format(
+      "SELECT format('postgresql.parameters.%s=%s', name, needed) FROM (VALUES ('max_locks_per_transaction', "
+      "{} / current_setting('max_connections')::int + 1), ('max_sync_workers_per_subscription', 1), "
+      "('max_logical_replication_workers', (SELECT count(*) + 2 FROM pg_subscription WHERE subenabled))) "
+      "AS v(name, needed) WHERE current_setting(name)::int < needed",
+      tables));
   if (!settings) return std::unexpected(settings.error());
   checks.add("cluster settings", Severity::refusal, "the subscription needs higher settings in the cluster", *settings,
-             "pgdba cluster config set with these options, then: pgdba cluster restart --pending");
+             "pgdba cluster config set with these settings, then: pgdba cluster restart --pending");
   std::vector<std::string> failed;
   for (const deploy::ConnectionInfo& member : run.superuser.members) {
     if (!probe_source_from(run, member)) failed.push_back(member.member);

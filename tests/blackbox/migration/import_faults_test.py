@@ -71,7 +71,7 @@ def test_a_table_whose_slot_is_lost_is_copied_again(cluster, source):
     tables = create_accounts(source, "lost", 1, 100)
     run_import(cluster, "start", source.url("lost"), "--app", "lost")
     in_cluster(cluster, "lost", "update pg_subscription_rel set srsubstate = 'f' where srrelid = 'accounts0'::regclass; delete from accounts0 where id = 1; "
-               "select pg_replication_origin_create(format('pg_%s_%s', srsubid, srrelid)) from pg_subscription_rel where srsubstate = 'f'")
+               "insert into pg_replication_origin select 77, format('pg_%s_%s', srsubid, srrelid) from pg_subscription_rel where srsubstate = 'f'")
     in_cluster(cluster, "postgres", """update pgdba_import.imports set record = record || '{"phase": "copying"}' where app = 'lost'""")
     assert "copied again" in run_import(cluster, "start", "--app", "lost").err
     cut_over(cluster, "lost")
