@@ -91,12 +91,12 @@ REGULAR = {
 }
 
 LONG_OBSTACLES = {
-    **dict.fromkeys(("long-advice", "long-copies", "long-healing", "long-package", "long-progress", "long-released", "long-servers", "long-stress",
-                     "long-timeouts"), machine.lacks_root),
+    **dict.fromkeys(("long-advice", "long-copies", "long-healing", "long-package", "long-progress", "long-reads", "long-released", "long-servers",
+                     "long-stress", "long-timeouts"), machine.lacks_root),
     **dict.fromkeys(("long-conda", "long-dist", "long-life", "long-upgrade"), lacks_root_or_micromamba),
 }
 LONG_WITH_MANUAL = ("long-backup", "long-dist", "long-docker", "long-matrix", "long-monitoring", "long-package", "long-servers", "long-upgrade")
-LONG_RANDOM = ("long-differential", "long-healing", "long-life-3", "long-life-4", "long-oracle", "long-recovery-1", "long-stress")
+LONG_RANDOM = ("long-differential", "long-healing", "long-life-3", "long-life-4", "long-oracle", "long-reads", "long-recovery-1", "long-stress")
 # These compile or install, or need spare processor time: under overload, etcd's majority must still renew the leader lock.
 LONG_ALONE = ("long-conda", "long-dist", "long-package-1", "long-package-2", "long-released", "long-stress")
 # Built first, so that the compiler neither uses a test's time nor delays the tests beside it.
