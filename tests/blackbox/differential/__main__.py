@@ -1,11 +1,13 @@
 """Runs random programs directly and through the pooler, and prints the differences. Exits with 1 if there are any."""
 import argparse
+import functools
 import pathlib
 import signal
 import sys
 
 sys.path[0] = str(pathlib.Path(__file__).resolve().parents[1])
 
+from differential import routing  # noqa: E402
 from differential.arguments import add_common_arguments  # noqa: E402
 from differential.generator import FAMILIES, generate  # noqa: E402
 from differential.search import search  # noqa: E402
@@ -31,7 +33,9 @@ def parse_arguments():
     add("--timeout", type=float, default=10, help="seconds to wait for an answer (default: 10)")
     add("--recovery", choices=("off", "retry", "replay"), default="off", help="the value of transaction_recovery (default: off)")
     add("--tracking", choices=("catalog", "functions", "server"), help="the value of session_tracking (default: the pooler's)")
-    add("--direct", action="store_true", help="compare two direct runs, to check the test itself")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--direct", action="store_true", help="compare two direct runs, to check the test itself")
+    mode.add_argument("--routing", action="store_true", help="route reads to a replica")
     add("--print", action="store_true", help="print the program of the first seed and exit")
     return parser.parse_args()
 
@@ -40,13 +44,16 @@ def main():
     options = parse_arguments()
     families = [name for name in options.only if name not in options.without]
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))  # stops the servers
-    with running_testbed(options.postgres, options.pgdba, not options.direct, options.timeout, options.recovery, options.tracking) as testbed:
+    start = routing.running_testbed if options.routing else functools.partial(running_testbed, pooled=not options.direct)
+    with start(options.postgres, options.pgdba, seconds=options.timeout, recovery=options.recovery, tracking=options.tracking) as testbed:
         if options.print:
             print(generate(options.seeds[0], families, testbed.catalog))
             return 0
         findings = search(testbed, options.seeds, options.seconds, families, options.keep_going, options.shrink_seconds, options.shrink_limit,
                           lambda line: print(line, file=sys.stderr, flush=True))
     print(findings)
+    if options.routing:
+        print(testbed.summary())
     return 1 if findings.groups or findings.unshrunk or not findings.steps else 0
 
 

@@ -75,11 +75,13 @@ select 'items', items::text from items union all
 select sequencename, last_value::text from pg_sequences order by 1, 2
 """
 
+# A cluster's agents and replicas have sessions in other databases.
+OF_CLIENTS = "pid in (select pid from pg_stat_activity where datname = current_database() and pid <> pg_backend_pid())"
 # What a session must release when it disconnects.
-HELD = """
+HELD = f"""
 select 'advisory lock ' || objid from pg_locks where locktype = 'advisory' union all
-select 'open transaction' from pg_locks where locktype = 'virtualxid' and pid <> pg_backend_pid() union all
+select 'open transaction' from pg_locks where locktype = 'virtualxid' and {OF_CLIENTS} union all
 select 'temporary table ' || relname from pg_class where relpersistence = 't' and relkind = 'r' order by 1
 """
 # Transaction recovery also assigns an ID to a write that changes no row, so IDs are compared only without it.
-HELD_WITH_IDS = "select 'transaction ID' from pg_locks where locktype = 'transactionid' union all" + HELD
+HELD_WITH_IDS = f"select 'transaction ID' from pg_locks where locktype = 'transactionid' and {OF_CLIENTS} union all" + HELD

@@ -8,7 +8,7 @@ import dataclasses
 import os
 
 from harness.cluster import PROGRAM
-from harness.pooler import BIN, Pooler, answers, open_folder, running_postgres
+from harness.pooler import BIN, SUPERUSER, Pooler, answers, open_folder, running_postgres
 from harness.servers import Server
 from harness.waiting import wait_until
 from harness.wire import Wire
@@ -25,7 +25,7 @@ PRIMARY_STARTS = "pgdba.starts_as_written_by_the_agent_which_no_role_or_database
 # Programs may enable parallel query and JIT compilation, which would only cost time. Autovacuum would invalidate plans at random.
 SERVER_SETTINGS = (f"max_connections={MAX_CONNECTIONS}", "autovacuum=off", "max_worker_processes=0", "jit_provider=none", "max_wal_size=64MB",
                    PRIMARY_STARTS)  # without it, transaction recovery holds no commit
-OTHER_SESSIONS = "from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid()"
+OTHER_SESSIONS = "from pg_stat_activity where backend_type = 'client backend' and datname = current_database() and pid <> pg_backend_pid()"
 RESETS_PER_VACUUM = 40
 
 
@@ -120,15 +120,18 @@ class Testbed:
         return None
 
 
+def make_pooler(directory, entry, program, recovery, tracking, **settings):
+    users = "".join(f'"{role}" ""\n' for role in (*schema.LOGIN_ROLES, SUPERUSER))
+    pooler = Pooler(directory, {"*": entry}, users, pool_mode="transaction", transaction_recovery=recovery, session_tracking=tracking,
+                    server_login_retry=0, **settings)  # login-revoked
+    pooler.arguments[0] = os.path.abspath(program)
+    return pooler
+
+
 @contextlib.contextmanager
 def running_testbed(binaries=BIN, program=PROGRAM, pooled=True, seconds=20, recovery="off", tracking=None, **settings):
     with running_postgres(*SERVER_SETTINGS, binaries=binaries) as postgres, open_folder() as directory:
         postgres.sql(f"create database {schema.DATABASE}")
-        pooler = None
-        if pooled:
-            users = "".join(f'"{role}" ""\n' for role in schema.LOGIN_ROLES)
-            pooler = Pooler(directory, {"*": f"host=127.0.0.1 port={postgres.port}"}, users, pool_mode="transaction",
-                            transaction_recovery=recovery, session_tracking=tracking, server_login_retry=0, **settings)  # login-revoked
-            pooler.arguments[0] = os.path.abspath(program)
+        pooler = make_pooler(directory, f"host=127.0.0.1 port={postgres.port}", program, recovery, tracking, **settings) if pooled else None
         with Wire(postgres.port, database=schema.DATABASE, seconds=120) as administrator:
             yield Testbed(postgres, administrator, pooler, seconds, recovery)

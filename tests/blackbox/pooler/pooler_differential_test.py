@@ -12,7 +12,7 @@ import sys
 
 import pytest
 
-from differential import exhaustive
+from differential import exhaustive, routing
 from differential.allowed import ALLOWED, EXCLUDED_FAMILIES
 from differential.functions import EFFECTS, REDEFINED_EFFECTS
 from differential.generator import FAMILIES
@@ -39,16 +39,19 @@ def binaries_of(major):
     return programs(major)
 
 
-def check_seeds(seeds, seconds, pooled=True, recovery="off", only=None, binaries=BIN):
+def check_seeds(seeds, seconds, pooled=True, recovery="off", only=None, binaries=BIN, routed=False):
     excluded = EXCLUDED_FAMILIES if pooled else ()
-    with running_testbed(binaries, pooled=pooled, recovery=recovery) as testbed:
+    with routing.running_testbed(binaries, recovery=recovery) if routed else running_testbed(binaries, pooled=pooled, recovery=recovery) as testbed:
         findings = search(testbed, seeds, seconds, only or tuple(family for family in FAMILIES if family not in excluded))
     if findings.groups:
         selection = f"--only {','.join(only)}" if only else f"--without {','.join(excluded)}" if pooled else "--direct"
         command = f"{sys.executable} tests/blackbox/differential --seeds SEED --postgres {binaries} {selection}"
-        pytest.fail(f"{findings}\nTo repeat it: {command} --recovery {recovery}", pytrace=False)
+        pytest.fail(f"{findings}\nTo repeat it: {command} --recovery {recovery}{' --routing' * routed}", pytrace=False)
     print(findings.summary())
     assert findings.steps > 0
+    if routed:
+        print(testbed.summary())
+        assert testbed.reads[routing.REPLICA] > 0, "no statement ran on the replica"
 
 
 def check_programs(fixed_programs, **settings):
@@ -74,6 +77,10 @@ def test_one_minute(program):
 
 def test_with_transaction_recovery(program):
     check_seeds(range(1, 101), 30, recovery="retry")
+
+
+def test_with_routing(program):
+    check_seeds(range(1, 41), 12, recovery="retry", routed=True)
 
 
 def test_functions_and_hidden_blocks(program):
@@ -108,6 +115,12 @@ def test_outcomes_after_cuts(program):
 @pytest.mark.parametrize("recovery", ["off", "replay"])
 def test_new_programs(program, recovery):
     check_seeds(itertools.count(searches.seed()), SECONDS, recovery=recovery)
+
+
+@pytest.mark.timeout(SECONDS + 400)
+@pytest.mark.parametrize("recovery", ["off", "retry"])
+def test_new_routed_programs(program, recovery):
+    check_seeds(itertools.count(searches.seed()), SECONDS, recovery=recovery, routed=True)
 
 
 @pytest.mark.timeout(SECONDS + 400)
