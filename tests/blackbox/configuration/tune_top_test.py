@@ -17,6 +17,7 @@ from harness import app_roles
 from harness.app_roles import app, query
 from harness.doctor import doctor, finds, run_remedy
 from harness.postgres import MAJOR
+from harness.routed_reads import busy_primary
 from harness.waiting import wait_until
 
 
@@ -77,6 +78,37 @@ def test_top_shows_the_blocking_tree_with_client_addresses(cluster):
         assert "pgdba cluster config tune" in text
         for path in ("/patroni", "/cluster", "/metrics"):
             assert "marker" not in cluster.primary().rest(path, login=False)[1]
+
+
+def test_top_shows_a_routed_read_with_its_member_and_client(cluster):
+    cluster.primary().sql("create table routed as select generate_series(1, 1000) as id")
+    name = "routed"
+    with busy_primary(cluster.pooled().conninfo()), connect(cluster, name) as client:
+        client.execute("set pgdba.route_reads = on")
+        replicas = {node.name for node in cluster.replicas()}
+
+        def listed():
+            client.pgconn.send_query(b"select count(*) from routed a, routed b, routed c, routed d")
+            try:
+                return wait_until("the read is listed", 20, lambda: [row for row in top(cluster)["sessions"] if row["application"] == name and row["client"]])
+            finally:
+                client.cancel()
+                while client.pgconn.get_result():
+                    pass
+
+        (row,) = wait_until("a read runs on a replica", 60, lambda: [row for row in listed() if row["member"] in replicas])
+        assert row["client"] == address(client) and "from routed" in row["query"]
+
+
+def test_doctor_does_not_object_to_an_index_that_only_a_replica_uses(cluster):
+    """The primary's statistics do not include the scans of routed reads."""
+    scans = "select idx_scan from pg_stat_user_indexes where indexrelname = 'only_on_replica'"
+    cluster.primary().sql("create table indexed as select generate_series(1, 100000) as id")
+    cluster.primary().sql("create index only_on_replica on indexed (id)")
+    replica = cluster.replicas()[0]
+    wait_until("the replica uses the index", 30, lambda: replica.sql("select id from indexed where id = 1") and int(replica.sql(scans)[0]))
+    assert cluster.primary().sql(scans) == ("0",)
+    assert "only_on_replica" not in str(doctor(cluster))
 
 
 def test_top_shows_a_deadlock(cluster):
@@ -164,14 +196,19 @@ def test_top_omits_the_queries_of_the_pooler(fresh):
     writes = ["insert into app_t default values", "select app_f()", "create temp table app_tmp ()", "drop table app_tmp", "listen app", "unlisten app",
               "select pg_advisory_lock(1) as app", "select pg_advisory_unlock(1) as app", "prepare app as select 1 as app", "deallocate app",
               "declare app cursor with hold for select 1 as app", "close app", "select nextval('app_t_id_seq') as app", "select lastval() as app"]
-    for url, statements in (("url", writes + reads), ("replica_url", reads), ("url", reads)):
-        clients = [app_roles.connect(owner, url, application_name=f"app{size}", options=f"-c work_mem={size}MB") for size in (5, 6, 7)]
-        for client in clients + clients:
-            for statement in statements:
-                client.execute(statement, prepare=statement.startswith("insert"))
+    routed = ["select id as app from app_t"] * 20
+    for url, statements, routing in (("url", writes + reads, "off"), ("replica_url", reads, "off"), ("url", reads, "off"), ("url", reads + routed, "on")):
+        clients = [app_roles.connect(owner, url, application_name=f"app{size}", options=f"-c work_mem={size}MB -c pgdba.route_reads={routing}")
+                   for size in (5, 6, 7)]
+        with busy_primary(fresh.pooled().conninfo()):
+            for client in clients + clients:
+                for statement in statements:
+                    client.execute(statement, prepare=statement.startswith("insert"))
         for client in clients:
             client.close()
-    listed = [row["query"] for row in fresh.run("top", "-o", "json", "--limit", 1000).json()["statements"] if row["user"] == "shop"]
+    rows = [row for row in fresh.run("top", "-o", "json", "--limit", 1000).json()["statements"] if row["user"] == "shop"]
+    assert {row["member"] for row in rows if row["query"] == routed[0]} - {fresh.primary().name}, "no routed read is listed for a replica"
+    listed = [row["query"] for row in rows]
     assert "select app_f()" in listed and any("pg_catalog.count" in text for text in listed)
     assert {text for text in listed if not re.search(r"\bapp(\b|_)|^(reset|set|deallocate) ", text)} <= {"BEGIN", "COMMIT", "DEALLOCATE ALL"}
 

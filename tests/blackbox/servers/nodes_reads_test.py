@@ -56,7 +56,7 @@ def test_the_checker_finds_stale_reads_with_max_staleness(members):
     with checked_clients(members, max_staleness="1min") as history:
         run_faults(members, history, [(read_faults.stalled_replicas, 1)])
     assert history.stale, "the checker cannot detect a stale read"
-    assert not [text for text in history.stale if ROUTED in text]
+    assert not [text for text in history.stale + history.backwards if ROUTED in text]
 
 
 @pytest.mark.parametrize("part", [1, 2])
