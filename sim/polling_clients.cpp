@@ -84,8 +84,8 @@ void Session::find_write(std::string_view id) {
 // The queries of pool/servers/read_positions.h and replica_reads.h.
 void Session::read_position(std::string_view sql) {
   const bool known = in_recovery() != sql.contains("NOT pg_catalog.pg_is_in_recovery()");
-  const std::string value = sql == pool::kPrepareObserver ? fmt::format("{:08X}", pg_.timeline())
-                                                          : std::to_string(visible_position().bytes);
+  const std::string value =
+      sql == pool::kPrepareObserver ? fmt::format("{:08X}", pg_.timeline()) : std::to_string(visible_position().bytes);
   result({known ? wire::Value(value) : std::nullopt}, true);
   ready();
 }

@@ -156,6 +156,7 @@ void add_app_commands(CLI::App& app, Parsed& parsed) {
   create->add_option("--icu-locale", options->icu_locale, "Sort text with this ICU locale, such as de-DE")
       ->type_name("LOCALE");
   create->add_flag("--createdb", options->createdb, "Allow the owner to create databases");
+  create->add_flag("--route-reads", options->route_reads, "Let the pooler spread harmless reads over the replicas");
   create->add_option("--password-file", options->password_file, "Read the owner's password from this file")
       ->type_name("FILE");
   CLI::Option* jdbc = url->add_flag("--jdbc", options->jdbc, "Print the JDBC URL");

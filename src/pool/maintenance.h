@@ -14,7 +14,8 @@
 
 namespace pgdba::pool {
 
-class Maintenance : Component<CancelRequests, ConnectFailures, ConnectionSlots, Connector, Observers, Orphans, ReadPositions, Registry> {
+class Maintenance : Component<CancelRequests, ConnectFailures, ConnectionSlots, Connector, Observers, Orphans,
+                              ReadPositions, Registry> {
  public:
   using Component::Component;
   void tick();

@@ -52,7 +52,7 @@ struct NodeFile {
   wire::JsonValue tuning = {};                 // the initial settings; known only while the cluster is created
   std::vector<Server> poolers = {};            // pooler hosts, which are not in `servers`
   bool retry_transactions = false;             // the default of transaction_recovery, fixed when the cluster is created
-  bool current_reads = false;             // NAME_ro has max_staleness=auto; also fixed then
+  bool current_reads = false;                  // NAME_ro has max_staleness=auto; also fixed then
   wire::JsonValue initial_config = {};         // of a second site; known only while it is created
   bool operator==(const NodeFile&) const = default;
 

@@ -278,11 +278,14 @@ Outcome<AppAccess> AppCommand::create() {
       completion += complete_app_role_sql(login.role, login.read_only);
     }
   }
-  if (options_.createdb && !app_.owner_creates_databases) {
-    const std::string statement = fmt::format("ALTER ROLE {} CREATEDB;", net::quote_identifier(app_.name));
+  const auto add_option = [&](const std::string& statement) {
     plan += fmt::format("would run {}\n", statement);
     completion += statement;
-  }
+  };
+  const std::string name = net::quote_identifier(app_.name);
+  if (options_.createdb && !app_.owner_creates_databases) add_option(fmt::format("ALTER ROLE {} CREATEDB;", name));
+  if (options_.route_reads && !app_.routes_reads)
+    add_option(fmt::format("ALTER DATABASE {} SET pgdba.route_reads = on;", name));
   if (context_.progress.dry_run()) {
     context_.progress.plan(plan.empty() ? "would change nothing\n" : plan);
     return AppAccess();

@@ -74,7 +74,9 @@ SELECT app, (SELECT comment FROM roles WHERE rolname = app) AS owner,
        (SELECT NOT rolcanlogin FROM roles WHERE rolname = app) AS owner_is_locked,
        (SELECT NOT rolcanlogin FROM roles WHERE rolname = app || '_ro') AS reader_is_locked,
        (SELECT datconnlimit = 0 FROM pg_database WHERE datname = app) AS database_is_locked,
-       (SELECT rolcreatedb FROM roles WHERE rolname = app) AS createdb
+       (SELECT rolcreatedb FROM roles WHERE rolname = app) AS createdb,
+       (SELECT 'pgdba.route_reads=on' = ANY(setconfig) FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase
+        WHERE datname = app AND setrole = 0) AS routes_reads
 FROM ({}) AS apps(app) ORDER BY app)",
       names));
   if (!rows) return std::unexpected(rows.error());
@@ -85,7 +87,7 @@ FROM ({}) AS apps(app) ORDER BY app)",
                    std::string(rows->text(i, "database_owner").value_or("")),
                    rows->boolean(i, "alias_is_taken") == true, rows->boolean(i, "owner_is_locked") == true,
                    rows->boolean(i, "reader_is_locked") == true, rows->boolean(i, "database_is_locked") == true,
-                   rows->boolean(i, "createdb") == true});
+                   rows->boolean(i, "createdb") == true, rows->boolean(i, "routes_reads") == true});
   }
   return out;
 }

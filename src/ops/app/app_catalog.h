@@ -22,7 +22,7 @@ struct AppState {
   bool alias_is_taken = false;                             // a database is named NAME_ro
   bool owner_is_locked = false, reader_is_locked = false;  // NOLOGIN
   bool database_is_locked = false;                         // CONNECTION LIMIT 0
-  bool owner_creates_databases = false;
+  bool owner_creates_databases = false, routes_reads = false;
 
   [[nodiscard]] std::string reader_name() const { return name + "_ro"; }
 };

@@ -96,8 +96,8 @@ FROM v WHERE(SELECT t IS DISTINCT FROM {known} FROM s)GROUP BY n,w)sql";
 //   language; c: a compiled function, with its volatility and its extension.
 //   d: it is a view of pg_settings;  u: it reads a setting or the role;  z: a function's SET clause has this setting;
 //   k, a: a constant as decimal bytes, or the arguments of a trigger, which may name a custom parameter.
-//   v: it calls this built-in function, which is not immutable;  l: it is an unlogged table or a sequence, or it reads a
-//   catalog or the clock, or locks rows.
+//   v: it calls this built-in function, which is not immutable;  l: it is an unlogged table or a sequence, or it reads
+//   a catalog or the clock, or locks rows.
 // 2618 and 3256 are pg_rewrite and pg_policy. PostGIS's casts, and its functions that are not volatile, count as
 // compiled. An "internal" function that shares its code with a built-in one that is not volatile counts as part of
 // PostgreSQL.

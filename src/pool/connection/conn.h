@@ -69,12 +69,12 @@ struct Frontend : Conn {
   Frontend() : Conn(true) {}
   void close(const CloseReason& reason) { mark_for_closing(reason); }
 
-  bool session_mode = false;   // it keeps its server until it leaves
-  bool rewrite = false;        // the names of its prepared statements are translated
-  bool replication = false;    // it has a dedicated server
-  bool reads_changes = false;  // it is a logical consumer, so all of its transactions are (change_gate.h)
+  bool session_mode = false;    // it keeps its server until it leaves
+  bool rewrite = false;         // the names of its prepared statements are translated
+  bool replication = false;     // it has a dedicated server
+  bool reads_changes = false;   // it is a logical consumer, so all of its transactions are (change_gate.h)
   bool visits_replica = false;  // for a routed read (read_router.h)
-  bool own = false;            // it runs auth_query for the pooler, so limits and timeouts do not apply
+  bool own = false;             // it runs auth_query for the pooler, so limits and timeouts do not apply
   Tracking tracking = Tracking::off;
   Parameters startup;  // of the startup packet; RESET returns to these
   Greeting greeting;

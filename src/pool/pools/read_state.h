@@ -37,10 +37,10 @@ inline constexpr size_t kMostRoutedMembers = 16;  // including the primary
 struct ClientRead {
   bool bounded = false;  // it may run only on a server that has `position`
   Micros staleness{};
-  TimePoint since = 0;        // of its arrival
-  uint64_t next_sample = 0;   // the number of the first sample that was requested afterwards
-  uint64_t sample = 0;        // of the one that `position` is from; 0: there is none yet
-  uint64_t term = 0;          // of that sample
+  TimePoint since = 0;       // of its arrival
+  uint64_t next_sample = 0;  // the number of the first sample that was requested afterwards
+  uint64_t sample = 0;       // of the one that `position` is from; 0: there is none yet
+  uint64_t term = 0;         // of that sample
   Lsn position;
   TimePoint behind_since = 0;  // its member was first found to lack the position
   std::string candidate;       // the member that it waits for
@@ -49,9 +49,9 @@ struct ClientRead {
 
   // Of a client of the primary whose reads are routed.
   bool routed = false;
-  bool avoids_replicas = false;  // for one attempt
-  size_t slot = 0;               // of `candidate`, in Ledger::member_loads
-  Pool* home = nullptr;          // while the client is in the pool of a replica
+  bool avoids_replicas = false;                             // for one attempt
+  size_t slot = 0;                                          // of `candidate`, in Ledger::member_loads
+  Pool* home = nullptr;                                     // while the client is in the pool of a replica
   std::array<uint64_t, kMostRoutedMembers> last_servers{};  // by slot; Client::last_server has that of the current one
   MemberLoad::Share load;
 };

@@ -97,8 +97,9 @@ void InternalQueries::session_checked(Server& server) {
     return tracker.check(trace::signaled, server.guard.active());
   }
   if (*pins != 0 && client->visits_replica) {
-    return client->close({.sqlstate = "08006",
-                          .text = "a function that has just been changed left session state on a replica: connect again"});
+    return client->close(
+        {.sqlstate = "08006",
+         .text = "a function that has just been changed left session state on a replica: connect again"});
   }
   if (*pins != 0) return pin(*client, *pins);
   count_pins(*client, 0);

@@ -17,14 +17,14 @@
 
 namespace pgdba::pool {
 
-class Assignment : Component<Admission, CommitConfirmer, Connector, LoginChecks, Preconnector, ReadPositions, ReplicaReads,
-                             ServerPicker, WorkerSharing> {
+class Assignment : Component<Admission, CommitConfirmer, Connector, LoginChecks, Preconnector, ReadPositions,
+                             ReplicaReads, ServerPicker, WorkerSharing> {
  public:
   using Component::Component;
   // For a client that has a request and no server: assigns one, or queues the client.
   void request_server(Client& client, std::string_view input);
   void end_wait(Client& client);  // for a client of ReadGate, with or without a server
-  void serve(Pool& pool);  // at the end of an event in which Pool::wake() was called
+  void serve(Pool& pool);         // at the end of an event in which Pool::wake() was called
   // Returns a client to the head of the queue, because its server can no longer be used. None of its requests has been
   // sent.
   void requeue(Client& client);

@@ -73,7 +73,8 @@ void ConnectFailures::login_failed(Server& server, Failure failure) {
         {.sqlstate = failure.sqlstate, .text = text, .log_text = said ? kLoginFailed : std::string_view()});
   }
   pool.failure = failure;
-  if (is_for_readers(pool) && !is_member_pool(pool) && may_be_failover(pool, failure)) use<ReplicaReads>().connect_failed(pool, server.member);
+  if (is_for_readers(pool) && !is_member_pool(pool) && may_be_failover(pool, failure))
+    use<ReplicaReads>().connect_failed(pool, server.member);
   const TimePoint attempted_at = server.connected_at;
   server.close(why);
   if (of_route) host_.suspect_leader();

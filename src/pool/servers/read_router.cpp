@@ -112,7 +112,9 @@ bool ReadRouter::is_usable(Pool& home, const std::string& member) {
 // Returns a slot. The primary has slot 0, and wins a tie; it is left out if only replicas with the position count.
 std::expected<size_t, NotRouted> ReadRouter::least_loaded(Pool& home, bool with_position, const Client& client) {
   const std::vector<std::string>& replicas = use<ReplicaReads>().members(home).preferred;
-  const auto load = [&](size_t slot) { return ledger_.member_loads[slot].transactions.load(std::memory_order_relaxed); };
+  const auto load = [&](size_t slot) {
+    return ledger_.member_loads[slot].transactions.load(std::memory_order_relaxed);
+  };
   std::optional<size_t> best;
   for (size_t slot = 1; slot <= std::min(replicas.size(), kMostRoutedMembers - 1); ++slot) {
     const std::string& member = replicas[slot - 1];
@@ -129,7 +131,8 @@ bool ReadRouter::route(Client& client, std::string_view input) {
   read.load.reset();
   read.bounded = read.routed = false;
   const bool failed = std::exchange(read.avoids_replicas, false);
-  const bool wanted = !client.own && parse_bool(read_setting(client, "pgdba.route_reads", &ReadDefaults::route_reads)) == true;
+  const bool wanted =
+      !client.own && parse_bool(read_setting(client, "pgdba.route_reads", &ReadDefaults::route_reads)) == true;
   size_t size = 0;
   std::expected<size_t, NotRouted> slot = 0;
   if (wanted && !client.recovery && !failed && !client.recovery.repeats() && may_assign(pool)) {

@@ -29,7 +29,8 @@ constexpr CloseReason kSessionLost{.sqlstate = "08006",
 
 // A conflict with recovery, a shutdown, or a definition that has changed since the catalog was read.
 bool is_refusal_of_replica(const wire::ErrorFields& fields) {
-  constexpr auto kCodes = std::to_array<std::string_view>({"40001", "40P01", "57P01", "57P04", "25006", "55000", "0A000"});
+  constexpr auto kCodes =
+      std::to_array<std::string_view>({"40001", "40P01", "57P01", "57P04", "25006", "55000", "0A000"});
   return (fields.severity == "ERROR" || fields.severity == "FATAL") && std::ranges::contains(kCodes, fields.sqlstate);
 }
 

@@ -40,7 +40,9 @@ void Routing::set_route(Route which, RouteState state) {
   const bool other_candidate = newer || state.candidate != known.candidate;
   if (state.term < known.term) state.open = false;  // no server is assigned on outdated state
   state.term = std::max(state.term, known.term);
-  state.held_since = !is_held(state, context_) ? state.fresh_until : is_held(known, context_) ? known.held_since : now();
+  state.held_since = !is_held(state, context_)  ? state.fresh_until
+                     : is_held(known, context_) ? known.held_since
+                                                : now();
   known = std::move(state);
   for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {
     Pool& pool = *use<Registry>().pools()[i];

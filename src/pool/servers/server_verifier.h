@@ -15,8 +15,8 @@
 
 namespace pgdba::pool {
 
-class ServerVerifier
-    : Component<Admission, Assignment, ConnectFailures, ConnectionSlots, LoginChecks, Observers, ServerKind, UnixSocketSwitch> {
+class ServerVerifier : Component<Admission, Assignment, ConnectFailures, ConnectionSlots, LoginChecks, Observers,
+                                 ServerKind, UnixSocketSwitch> {
  public:
   using Component::Component;
   void logged_in(Server& server);

@@ -210,8 +210,9 @@ class SourceReader {
     add_traces(behavior, traces);
     const Names names = read_names(source_.references, text, sql::Quoting::standard, utf8_);
     behavior.modifies = behavior.modifies || names.modifies;
-    behavior.depends_on_server = behavior.depends_on_server || names.depends_on_server ||
-                                 (is_command && first.is_any({"lock", "show", "explain", "checkpoint", "commit", "rollback"}));
+    behavior.depends_on_server =
+        behavior.depends_on_server || names.depends_on_server ||
+        (is_command && first.is_any({"lock", "show", "explain", "checkpoint", "commit", "rollback"}));
     behavior.dynamic = behavior.dynamic || !names.readable || names.executes || names.reaches_more;
     behavior.reads_session = behavior.reads_session || reads_session(text);
     if (language_ == Language::sql && names.has_into && !names.modifies) changes_objects(traces);

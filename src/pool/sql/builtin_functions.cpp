@@ -259,8 +259,8 @@ bool depends_on_server(std::string_view name, bool called) {
       std::to_array<std::string_view>({"brin_", "gin_clean", "inet_client_", "inet_server_", "lo_", "txid_"});
   return called && (std::ranges::any_of(kPrefixes, [&](std::string_view each) { return name.starts_with(each); }) ||
                     sql::equals_any_word(name, {"age", "clock_timestamp", "current_query", "current_setting", "loread",
-                                                "mxid_age", "now", "set_config", "statement_timestamp", "system_user", "timeofday",
-                                                "transaction_timestamp", "uuidv7", "version"}));
+                                                "mxid_age", "now", "set_config", "statement_timestamp", "system_user",
+                                                "timeofday", "transaction_timestamp", "uuidv7", "version"}));
 }
 
 bool reads_setting_or_role(std::string_view name) {

@@ -201,3 +201,11 @@ def test_a_client_that_cannot_use_the_primary_waits_for_its_replica(shop, databa
             client.send(query(where))
             wait_until("the read waits", 30, lambda: any(pool["cl_waiting"] == "1" for pool in console.table("show pools")))
         assert client.rows() == [("t", price)]
+
+
+def test_app_create_turns_routing_on(shop):
+    for flags in ([], ["--route-reads"]):
+        shop.cluster.run("app", "create", "routed", *flags, "--name", shop.cluster.name)
+    assert shop.primary.sql("select setconfig from pg_db_role_setting join pg_database d on d.oid = setdatabase where datname = 'routed'") == (
+        "{pgdba.route_reads=on}",)
+    assert "would change nothing" in shop.cluster.run("app", "create", "routed", "--route-reads", "--dry-run", "--name", shop.cluster.name).out
