@@ -51,6 +51,7 @@ def test_a_failover_during_the_copy(fresh, source, megabytes):
             print(errors)
             assert process.returncode == 0 and "waiting:" in errors
         finish_and_compare(fresh, source, name, tables, application)
+    fresh.run("down", "--name", fresh.name, "--purge", "--yes", seconds=300)  # the fixture would allow too little time for this much data
 
 
 def test_the_copy_continues_after_a_killed_command_and_a_crash_of_the_source(cluster, source):
