@@ -286,6 +286,11 @@ void SimPooler::log(pool::LogLevel, const pool::Conn* about, std::string_view te
 
 // What the pooler promises of every byte of a client that leaves for a server (docs/design/failover.md, section 3, third wall).
 void SimPooler::judge_bytes(const pool::Server& server, Socket& socket) {
+  // Fencing keeps a deposed primary from answering, so the rule for a sample's term is checked by itself.
+  if (const pool::Client* client = server.client; client != nullptr && client->read.bounded && server.internal_query == pool::InternalQuery::none &&
+                                                  server.since == core_->now() && client->read.term < newest_term_) {
+    world_.checkers.violate("stale", fmt::format("{} admits a read with a sample of leadership {}, and knows of leadership {}", name_, client->read.term, newest_term_));
+  }
   if (server.closing() || server.client == nullptr || server.internal_query != pool::InternalQuery::none || server.pool->database != &primary_) return;
   if (server.term < newest_term_) {
     world_.checkers.violate("B", fmt::format("{} sends a client's request to {} of leadership {}, and knows of leadership {}", name_, server.member, server.term,

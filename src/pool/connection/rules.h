@@ -29,7 +29,6 @@ struct Rules {
   bool replicated_changes = true;  // a logical consumer receives only changes that the synchronous standbys have
   bool sample_after_arrival = true;  // a read with max_staleness = 0 uses only a sample that was requested after it arrived
   bool sample_in_term = true;        // a sample counts only in its term, and while servers of the leader can be assigned
-  bool replica_on_timeline = true;   // a replica's position counts only on the sample's timeline
 };
 
 struct RuleName {

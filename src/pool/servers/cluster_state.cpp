@@ -9,7 +9,7 @@
 namespace pgdba::pool {
 
 std::span<const RuleName> rule_names() {
-  static constexpr std::array<RuleName, 21> names{{{"newest_term_only", &Rules::newest_term_only},
+  static constexpr std::array<RuleName, 20> names{{{"newest_term_only", &Rules::newest_term_only},
                                                    {"fresh_view_only", &Rules::fresh_view_only},
                                                    {"supported_leader_only", &Rules::supported_leader_only},
                                                    {"hold_in_switchover", &Rules::hold_in_switchover},
@@ -28,8 +28,7 @@ std::span<const RuleName> rule_names() {
                                                    {"identical_results", &Rules::identical_results},
                                                    {"replicated_changes", &Rules::replicated_changes},
                                                    {"sample_after_arrival", &Rules::sample_after_arrival},
-                                                   {"sample_in_term", &Rules::sample_in_term},
-                                                   {"replica_on_timeline", &Rules::replica_on_timeline}}};
+                                                   {"sample_in_term", &Rules::sample_in_term}}};
   return names;
 }
 

@@ -23,7 +23,7 @@ bool ReadPositions::leader_serves() const {
 }
 
 void ReadPositions::follow_term() {
-  if (term_ == route(Route::primary).term || !settings_.rules.sample_in_term) return;
+  if (term_ == route(Route::primary).term || (!settings_.rules.sample_in_term && leader_.observer != nullptr)) return;
   term_ = route(Route::primary).term;
   samples_.clear();
   close(leader_, "the primary has moved");
@@ -71,8 +71,7 @@ bool ReadPositions::resolve(Client& client) {
 bool ReadPositions::has_position(const std::string& member, const Client& client) {
   if (member == route(Route::primary).leader) return true;
   Replica& replica = replicas_[member];
-  const bool on_timeline = replica.timeline == timeline_ || !settings_.rules.replica_on_timeline;
-  const bool has = on_timeline && replica.position >= client.read.position;
+  const bool has = replica.timeline == timeline_ && replica.position >= client.read.position;
   // Otherwise a later read would wait for the position that the newest sample requires.
   const bool outdated = !has || (!samples_.empty() && replica.position < samples_.back().position);
   if ((!has && !replica.behind) || (outdated && over(replica.asked_at, now(), kWaitForReplica)))

@@ -169,6 +169,10 @@ class FakeDirectory : public Directory {
   }
   std::optional<bool> admits_clients(const std::string&) override { return leader_admits; }
   std::optional<bool> leader_admits = false;
+  ReadMembers read_members(const Pool&) override { return members; }
+  uint32_t timeline_of(const std::string&) override { return timeline; }
+  ReadMembers members;
+  uint32_t timeline = 1;
   void remember(std::string_view, const KnownKeys&) override {}
   void remember_password(std::string_view, const Secret& password) override { typed = password; }
   void check_password(Client& client, const Secret& password) override { judged.emplace_back(&client, password); }

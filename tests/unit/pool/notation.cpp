@@ -117,7 +117,7 @@ std::string from_server_message(std::string_view name, std::string_view first, s
   else if (name == "T")
     wire::append_row_description(out, {&column, 1});
   else if (name == "V")
-    out = framed('V', "\xff\xff\xff\xff");
+    out = framed('V', first.empty() ? "\xff\xff\xff\xff" : "\0\0\0"s + static_cast<char>(first.size()) + std::string(first));
   else if (name == "G" || name == "H" || name == "W")
     out = framed(name[0], "\0\0\0"s);
   else if (name == "d")

@@ -50,10 +50,10 @@ INSTANTIATE_TEST_SUITE_P(Rules, PoolerMutation,
                                          Broken{"proven_read", 30, "bytes", kRecoveryFocus},
                                          Broken{"identical_results", 60, "bytes", kRecoveryFocus}, Broken{"standby_in_recovery", 200, "B", kStandbyFocus},
                                          Broken{"replicated_changes", 30, "A", kLogicalFocus}, Broken{"sample_after_arrival", 5, "stale", kReadsFocus},
-                                         Broken{"sample_in_term", 60, "stale", kReadsFocus}, Broken{"replica_on_timeline", 60, "stale", kReadsFocus}),
+                                         Broken{"sample_in_term", 60, "stale", kReadsFocus}),
                          [](const auto& each) { return std::string(each.param.rule); });
 
-TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 21u); }
+TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 20u); }
 
 // Stops as soon as every case has occurred. `make test-sim` checks the safety of the first 500 seeds.
 TEST(PoolerRecovery, CrashesHitEveryKindOfMessageAndProduceEveryOutcome) {
