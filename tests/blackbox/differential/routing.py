@@ -21,6 +21,8 @@ SLEEPING = f"from pg_stat_activity where query = '{SLEEP}' and wait_event = 'PgS
 
 
 class RoutingTestbed(Testbed):
+    login_wait = 0.2  # kLongestClusterLoginWait
+
     def __init__(self, *arguments):
         super().__init__(*arguments)
         self.reads, self.not_routed = collections.Counter(), collections.Counter()

@@ -6,6 +6,7 @@ on earlier programs.
 import contextlib
 import dataclasses
 import os
+import time
 
 from harness.cluster import PROGRAM
 from harness.pooler import BIN, SUPERUSER, Pooler, answers, open_folder, running_postgres
@@ -15,7 +16,7 @@ from harness.wire import Wire
 
 from . import schema
 from .comparison import Difference, compare, ends_comparison
-from .program import Inspect, Program
+from .program import Connect, Inspect, Program
 from .runner import Run
 from .settings import read_settings
 
@@ -48,6 +49,7 @@ class Failure:
 
 class Testbed:
     __test__ = False
+    login_wait = float("inf")  # a login that takes more seconds ends the comparison (late-login)
 
     def __init__(self, postgres, administrator, pooler, seconds, recovery):
         """Without a `pooler`, the second run is direct too."""
@@ -106,11 +108,14 @@ class Testbed:
         self.reset()
         with self.second_port(program.pool_size) as port, Run(self.administrator, port, seconds or self.seconds, self.held_query) as run:
             for count, (step, expected) in enumerate(transcript, 1):
+                began = time.monotonic()
                 try:
                     answer = run.execute(step, expected)
                 except ConnectionRefusedError:
                     self.pooler.ended()
                     answer = expected
+                if isinstance(step, Connect) and time.monotonic() - began > self.login_wait and not self.crash():
+                    break
                 self.compared_steps += 1
                 difference = self.crash() or compare(expected, answer)
                 if difference and ends_comparison([each for each, _ in transcript[:count]], expected, answer):
