@@ -99,8 +99,8 @@ void Maintenance::close_overdue(ClientQueue& queue, TimePoint from, Micros limit
 void Maintenance::tick_queues(Pool& pool) {
   if (is_member_pool(pool)) {
     while (!pool.waiting.empty() && (pool.assigned.empty() || pool.failure) && over(pool.waiting.front().request_at, now(), kWaitForReplicaPool))
-      retry_on_primary(pool.waiting.front());
-    while (!pool.waiting.empty() && !may_assign(pool)) retry_on_primary(pool.waiting.front());
+      retry_on_primary(pool.waiting.front(), NotRouted::no_replica);
+    while (!pool.waiting.empty() && !may_assign(pool)) retry_on_primary(pool.waiting.front(), NotRouted::no_replica);
   }
   const Micros wait_limit = wait_timeout_of(pool);
   const bool moves = pool.database->route != Route::fixed && held(pool);

@@ -12,10 +12,11 @@ using ReadVerdict = HarmlessReads::Verdict;
 
 ReadVerdict verdict_of(const Behavior& behavior) {
   constexpr uint32_t kEndsWithTransaction = trace::parsing | trace::path;  // as a function's SET clause does
+  if (behavior.dynamic) return std::unexpected(NotRouted::unknown_code);
   if (behavior.modifies || (behavior.kinds & ~kEndsWithTransaction) != 0)
     return std::unexpected(NotRouted::side_effects);
   if (behavior.depends_on_server) return std::unexpected(NotRouted::server_dependent);
-  if (behavior.dynamic || behavior.unverifiable || behavior.external) return std::unexpected(NotRouted::unknown_code);
+  if (behavior.unverifiable || behavior.external) return std::unexpected(NotRouted::unknown_code);
   return {};
 }
 

@@ -19,16 +19,16 @@ void return_home(Client& client) {
   read.last_servers[read.slot] = std::exchange(client.last_server, read.last_servers[0]);
 }
 
-void leave_failed_replica(Client& client) {
+void leave_replica(Client& client, NotRouted reason) {
   return_home(client);
   client.read.bounded = client.read.routed = false;
-  ++client.pool->reads.counters.not_routed[std::to_underlying(NotRouted::replica_failed)];
+  ++client.pool->reads.counters.not_routed[std::to_underlying(reason)];
 }
 
-void retry_on_primary(Client& client) {
+void retry_on_primary(Client& client, NotRouted reason) {
   client.unlink();
   publish(*client.pool);
-  leave_failed_replica(client);
+  leave_replica(client, reason);
   client.read.avoids_replicas = true;
   client.state = ClientState::idle;
   client.resume();

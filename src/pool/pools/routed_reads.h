@@ -10,9 +10,9 @@ namespace pgdba::pool {
 void visit(Client& client, Pool& replica);
 void return_home(Client& client);  // no effect if it is there
 // For a client whose requests the replica has not answered.
-void leave_failed_replica(Client& client);
+void leave_replica(Client& client, NotRouted reason);
 // The same for one without a server. Its input is presented again.
-void retry_on_primary(Client& client);
+void retry_on_primary(Client& client, NotRouted reason);
 
 inline Pool& home_of(const Client& client) {
   return client.read.home != nullptr ? *client.read.home : *client.pool;

@@ -128,7 +128,7 @@ void InternalQueries::failed(Server& server, std::string_view error_body) {
     use<Assignment>().requeue(*server.client);
   } else if (Client* visitor = server.client; visitor != nullptr && visitor->visits_replica) {
     server.detach();
-    retry_on_primary(*visitor);
+    retry_on_primary(*visitor, NotRouted::replica_failed);
   } else if (Client* client = server.client; client != nullptr) {
     server.detach();
     const std::string text = "invalid server parameter" + said;

@@ -57,7 +57,7 @@ void ConnectFailures::login_failed(Server& server, Failure failure) {
   failure.transient = makes_room(server, failure);
   if (server.observer) return server.close(failure.text);
   if (is_member_pool(pool) && pool.assigned.empty()) {
-    while (!pool.waiting.empty()) retry_on_primary(pool.waiting.front());
+    while (!pool.waiting.empty()) retry_on_primary(pool.waiting.front(), NotRouted::replica_failed);
   }
   const bool refused =
       is_refused_by_rules(server, failure) ||

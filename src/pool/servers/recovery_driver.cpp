@@ -138,7 +138,7 @@ void RecoveryDriver::leave_server(Client& client, std::string_view why) {
   client.recovery.set_repetition(false, 0);
   count_pins(client, 0);
   publish(*client.pool);
-  if (client.visits_replica) leave_failed_replica(client);
+  if (client.visits_replica) leave_replica(client, NotRouted::replica_failed);
   client.read.load.reset();
   if (server != nullptr) server->close(why);
 }

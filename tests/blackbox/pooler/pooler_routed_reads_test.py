@@ -169,7 +169,7 @@ def test_a_read_that_a_replica_ends_is_repeated_on_the_primary(shop, fault):
         else:
             replica.sql(f"select pg_terminate_backend(pid) {running}")
         assert "".join(kind for kind, _ in client.finish()) == "12DCZ"
-        assert shop.counters()["replica_failed"] == 1 and client.rows(bind("", "0"), execute(), SYNC) == [("1",)]
+        assert shop.counters()["replica_failed"] == 1 and client.value(PRICE) == "1"
 
 
 def test_max_staleness_bounds_what_a_stalled_replica_serves(shop):
