@@ -30,6 +30,7 @@ class CopyMonitor {
   ImportRun& run_;
   std::vector<SourceTable> tables_;
   std::vector<std::string> without_slot_;
+  std::vector<std::string> problems_;                 // that two polls in a row have shown since the last report
   std::optional<std::pair<BootTime, double>> first_;  // the first share that was observed, for the estimate
 };
 
@@ -65,6 +66,7 @@ Result<void> CopyMonitor::inspect(const ImportStatus& status) {
     return restart_tables_without_slot();
   });
   if (!healthy) return healthy;
+  for (const std::string& problem : std::exchange(problems_, {})) run_.progress.warn(problem);
   const double share = share_copied(status), gained = share - first_->second;
   const double elapsed = std::chrono::duration<double>(run_.context.loop.now() - first_->first).count();
   run_.progress.say(fmt::format(
@@ -84,10 +86,13 @@ Result<void> CopyMonitor::follow() {
   tables_ = *ready;
   BootTime inspected = run_.context.loop.now();
   double previous = -1;
+  std::vector<std::string> previous_problems;
   for (const Wait wait(BootTime::max(), 50ms, 1s);; wait.sleep()) {
     ImportStatus status;
     if (auto read = read_copy_progress(run_, tables_, status); !read) return read;
     if (status.copied_tables == status.tables) return {};
+    if (std::exchange(previous_problems, status.problems) == status.problems && !status.problems.empty())
+      problems_ = status.problems;
     const double share = share_copied(status);
     if (!first_) first_.emplace(run_.context.loop.now(), share);
     if (const double before = std::exchange(previous, share); before >= 0 && share > before) run_.note_progress();
@@ -115,7 +120,9 @@ ImportStatus status_of_record(const ImportRun& run) {
     out.problems.push_back("the source was written after the cutover: " + summarize(record.late_writes));
   if (record.phase == Phase::done) {
     out.next = "pgdba app url " + record.app;
-  } else if (record.phase == Phase::aborting || record.phase == Phase::preparing) {
+  } else if (record.phase == Phase::preparing) {
+    out.next = run.command("abort") + "   (unless the command that started the import is still running)";
+  } else if (record.phase == Phase::aborting) {
     out.next = run.command("abort");
   } else {
     out.next = run.command(record.phase == Phase::copying ? "start" : "cutover");
@@ -126,11 +133,19 @@ ImportStatus status_of_record(const ImportRun& run) {
 Result<void> read_copy_progress(ImportRun& run, const std::vector<SourceTable>& tables, ImportStatus& status) {
   const auto rows = run.target.query(
       "SELECT srrelid::regclass AS name, srsubstate = 'r' AS ready, "
-      "CASE WHEN srsubstate <> 'r' THEN pg_table_size(srrelid) END AS bytes FROM pg_subscription_rel WHERE srsubstate "
-      "<> 'i'");
+      "srsubstate = 'd' AND srrelid NOT IN (SELECT relid FROM pg_stat_subscription WHERE relid > 0) AS failed, "
+      "CASE WHEN srsubstate <> 'r' THEN pg_table_size(srrelid) END AS bytes "
+      "FROM pg_subscription_rel WHERE srsubstate <> 'i'");
   if (!rows) return std::unexpected(rows.error());
   std::map<std::string, size_t> started;
-  for (size_t i = 0; i < rows->size(); ++i) started[cell(*rows, i, "name")] = i;
+  std::vector<std::string> failed;
+  for (size_t i = 0; i < rows->size(); ++i) {
+    started[cell(*rows, i, "name")] = i;
+    if (rows->boolean(i, "failed") == true) failed.push_back(cell(*rows, i, "name"));
+  }
+  if (!failed.empty())
+    status.problems.push_back(fmt::format(
+        "the copy of {} has failed and will be repeated; the reason is in `pgdba logs`", summarize(failed)));
   status.tables = status.copied_tables = status.bytes = status.copied_bytes = 0;
   for (const SourceTable& table : tables) {
     if (!table.published) continue;

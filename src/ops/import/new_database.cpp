@@ -17,6 +17,24 @@ WHERE indrelid = ANY({}::regclass[]) AND NOT (indisunique OR indisexclusion OR i
   AND t.relreplident <> 'f' AND obj_description(indexrelid, 'pg_class') IS NULL
   AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = indexrelid AND attstattarget >= 0))";
 
+// The statements also apply to the tables that inherit the constraint. A subscription does not check foreign keys.
+constexpr std::string_view kUnvalidatedConstraints = R"(
+SELECT removal, format('%s; ALTER %s %s ADD CONSTRAINT %I %s; COMMENT ON CONSTRAINT %4$I ON %s %3$s IS %L', removal, kind, owner,
+    conname, pg_get_constraintdef(oid), nullif(kind, 'TABLE'), obj_description(oid, 'pg_constraint')) AS creation
+FROM pg_constraint,
+  LATERAL (SELECT CASE conrelid WHEN 0 THEN 'DOMAIN' ELSE 'TABLE' END AS kind,
+    CASE conrelid WHEN 0 THEN contypid::regtype::text ELSE conrelid::regclass::text END AS owner) AS o,
+  format('ALTER %s %s DROP CONSTRAINT IF EXISTS %I', kind, owner, conname) AS removal
+WHERE contype IN ('c', 'n') AND NOT convalidated AND coninhcount = 0)";
+
+// A reader of the new database would block ALTER TABLE.
+Result<void> restore_constraints(ImportRun& run) {
+  if (run.record.deferred_constraints.empty()) return {};
+  return terminate_sessions(run.target).and_then([&] {
+    return run.target.execute_in_batches(run.record.deferred_constraints);
+  });
+}
+
 }  // namespace
 
 Result<void> create_database(ImportRun& run, const DatabaseLocale& locale) {
@@ -72,6 +90,17 @@ Result<void> build_deferred_indexes(ImportRun& run) {
       .transform([&](const auto&) { run.progress.phase("built the indexes"); });
 }
 
+Result<void> defer_constraints(ImportRun& run) {
+  const auto rows = run.target.query(std::string(kUnvalidatedConstraints));
+  if (!rows) return std::unexpected(rows.error());
+  std::vector<std::string> statements;
+  for (size_t i = 0; i < rows->size(); ++i) {
+    run.record.deferred_constraints.push_back(cell(*rows, i, "creation"));
+    statements.push_back(cell(*rows, i, "removal"));
+  }
+  return run.target.execute_in_batches(statements);
+}
+
 // pg_restore has created each view after those that it reads, so the order of their OIDs is a valid one.
 Result<void> refresh_materialized_views(ImportRun& run) {
   const auto views = run.source.column("SELECT oid::regclass FROM pg_class WHERE relkind = 'm' AND relispopulated")
@@ -104,10 +133,13 @@ Result<void> analyze_database(ImportRun& run) {
 
 // The sessions that were opened earlier, including the poolers', would remain read-only.
 Result<void> open_database(ImportRun& run) {
-  return run.cluster
-      .execute(set_read_only_sql(run.record.app, "") +
-               fmt::format("ALTER ROLE CURRENT_USER IN DATABASE {} RESET lc_monetary", run.quoted_app()))
-      .and_then([&] { return run.target.is_open() ? Result<void>() : run.connect_target(); })
+  return (run.target.is_open() ? Result<void>() : run.connect_target())
+      .and_then([&] { return restore_constraints(run); })
+      .and_then([&] {
+        return run.cluster.execute(
+            set_read_only_sql(run.record.app, "") +
+            fmt::format("ALTER ROLE CURRENT_USER IN DATABASE {} RESET lc_monetary", run.quoted_app()));
+      })
       .and_then([&] { return terminate_sessions(run.target); });
 }
 

@@ -16,6 +16,8 @@ std::string register_application_sql(const ImportRun& run);
 // Drops the plain indexes of large tables, because building them after the copy is faster than maintaining them.
 Result<void> defer_indexes(ImportRun& run, const std::vector<std::string>& tables);
 Result<void> build_deferred_indexes(ImportRun& run);
+// Drops the constraints that are NOT VALID, because old rows may violate them. open_database() restores them.
+Result<void> defer_constraints(ImportRun& run);
 Result<void> refresh_materialized_views(ImportRun& run);  // those that are populated on the source
 Result<void> analyze_database(ImportRun& run);
 

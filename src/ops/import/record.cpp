@@ -12,7 +12,8 @@ BOOST_DESCRIBE_ENUM(Phase, preparing, copying, replicating, aborting, decided, o
 BOOST_DESCRIBE_STRUCT(SavedDefinition, (), (name, definition))
 BOOST_DESCRIBE_STRUCT(Record, (),
                       (format, app, id, method, phase, source, created_roles, replica_identities, deferred_indexes,
-                       sync_slot_format, source_paused, source_read_only, unpublished_digest, pause_ms, late_writes))
+                       deferred_constraints, sync_slot_format, source_paused, source_read_only, unpublished_digest,
+                       pause_ms, late_writes))
 
 std::string phase_name(Phase phase) {
   return boost::describe::enum_to_string(phase, "");

@@ -35,6 +35,7 @@ struct Record {
   std::vector<std::string> created_roles;
   std::vector<SavedDefinition> replica_identities;  // of the source's tables, before they were set to FULL
   std::vector<SavedDefinition> deferred_indexes;
+  std::vector<std::string> deferred_constraints;  // the statements that create them
   std::string sync_slot_format;  // the name of a table's slot during its copy, with %s for the table's OID
   bool source_paused = false;
   std::string source_read_only;    // the database's own default_transaction_read_only before the pause; empty: none

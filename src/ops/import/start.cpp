@@ -149,6 +149,7 @@ Result<void> Start::prepare_replication() {
   }
   return require_unchanged_schema(run_)
       .and_then([&] { return defer_indexes(run_, large); })
+      .and_then([&] { return defer_constraints(run_); })
       .and_then([&] { return set_replica_identities(run_.target, run_.record, false); })
       .and_then([&] { return create_replication(run_, *tables); })
       .and_then([&] { return run_.enter(Phase::copying, register_application_sql(run_)); });

@@ -30,10 +30,13 @@ create trigger counted after insert on orders for each row execute function coun
 create sequence unused start 5; select setval('unused', 77, false);
 create materialized view inner_view as select count(*) from events; create materialized view a_outer as table inner_view;
 create extension citext; create table people (mail citext primary key); insert into people values ('A@b');
+create domain positive as int; create table legacy (id int primary key, v int, p positive); insert into legacy values (1, -1, -1);
+alter table legacy add constraint "V" check (v > 0) not valid; alter domain positive add constraint d check (value > 0) not valid;
+comment on constraint "V" on legacy is 'it''s new';
 grant select on orders to readers, rds_superuser;
 alter database shop set search_path = "Odd ""name", public; alter role shop set work_mem = '7MB'
 '''
-TABLES = [r'"Odd ""name"."a;b\"', "public.events", "public.large", "public.cache", "public.a_outer", "public.people"]
+TABLES = [r'"Odd ""name"."a;b\"', "public.events", "public.large", "public.cache", "public.a_outer", "public.people", "public.legacy"]
 
 
 def test_an_application_moves_with_its_database(cluster, source, folder):
@@ -46,7 +49,7 @@ def test_an_application_moves_with_its_database(cluster, source, folder):
     with Application(cluster, source, "shop", "insert into orders default values returning id") as application:
         run_import(cluster, "start", source.url("shop"), "--app", "shop", "--keyless", "full", "--role-passwords", passwords)
         status = run_import(cluster, "status", "--app", "shop", password="").json()
-        assert (status["phase"], status["copied_tables"], status["tables"]) == ("replicating", 7, 7) and status["retained_wal_bytes"] > 0
+        assert (status["phase"], status["copied_tables"], status["tables"]) == ("replicating", 8, 8) and status["retained_wal_bytes"] > 0
         owner = {"url": app(cluster, "url", "shop")["url"], "password": PASSWORD}
         with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
             query(owner, "delete from large")
@@ -60,6 +63,7 @@ def test_an_application_moves_with_its_database(cluster, source, folder):
                  "(select datcollate from pg_database where datname = 'shop'), (select proowner::regrole::text from pg_proc where proname = 'privileged'), "
                  "to_regrole('rds_superuser'), (select relreplident from pg_class where relname = 'log'), "
                  "exists (select from pg_stats where tablename = 'events')") == (77, '"Odd ""name", public', "7MB", True, "C", "shop", None, "d", True)
+    assert query(owner, "select count(*), max(obj_description(oid)) from pg_constraint where not convalidated") == (2, "it's new")
     assert query({**owner, "password": "x:y"}, "select count(*) > 0, current_setting('statement_timeout') from orders", user="an'alyst") == (True, "9s")
     assert (source.remains("shop"), source.is_writable("shop")) == ([], False)
     assert source.sql("shop", "select relreplident from pg_class where relname = 'log'") == [("d",)]
@@ -104,6 +108,14 @@ def test_ddl_and_differences_prevent_the_cutover_and_abort_removes_everything(cl
     assert (source.remains("changing"), source.is_writable("changing")) == ([], True)
     assert source.sql("changing", "select relreplident from pg_class where relname = 'keyless'") == [("d",)]
     assert in_cluster(cluster, "postgres", "select to_regrole('changing'), count(*) from pg_database where datname = 'changing'") == [(None, 0)]
+
+
+def test_a_table_whose_copy_fails_is_named(cluster, source):
+    source.create("failing", "create table t (id int primary key check (current_user = 'failing')); insert into t values (1)")
+    started = run_import(cluster, "start", source.url("failing"), "--app", "failing", "--timeout", 12, code=4)
+    assert "the copy of public.t has failed" in started.err
+    run_import(cluster, "abort", "--app", "failing", "--yes")
+    assert source.remains("failing") == []
 
 
 def test_a_write_after_the_cutover_is_reported(cluster, source):

@@ -31,7 +31,7 @@ TEST(ImportRecord, format_1_is_read_and_a_newer_one_refused) {
   const auto record = parse_record(
       R"({"format": 1, "app": "shop", "id": "pgdba_import_a", "method": "online", "phase": "opened", "source": "host=h",
           "created_roles": ["shop"], "replica_identities": [{"name": "public.t", "definition": "DEFAULT"}],
-          "deferred_indexes": [], "sync_slot_format": "", "source_paused": true, "source_read_only": "",
+          "deferred_indexes": [], "deferred_constraints": [], "sync_slot_format": "", "source_paused": true, "source_read_only": "",
           "unpublished_digest": "", "late_writes": []})");
   ASSERT_TRUE(record) << record.error().text;
   EXPECT_TRUE(record->decided());
