@@ -175,7 +175,8 @@ Result<void> read_slot_state(ImportRun& run, ImportStatus& status) {
                                              "are missing; run `{}` and start again",
                                              run.command("abort")));
   if (rows->boolean(0, "active") != true)
-    status.problems.emplace_back("the subscription is not connected to the source; see pgdba logs");
+    status.problems.emplace_back(
+        "the subscription cannot reach the source or apply a change; the reason is in `pgdba logs`");
   return {};
 }
 

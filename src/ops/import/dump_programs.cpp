@@ -40,12 +40,13 @@ Outcome<DumpPrograms> DumpPrograms::find(ImportRun& run, int oldest_major) {
 }
 
 Outcome<void> DumpPrograms::ensure_readable(const std::string& path) {
+  const std::string user = os::user_name(::geteuid()), attempt = fmt::format("could not read {} as {}", path, user);
   if (::eaccess(path.c_str(), R_OK) == 0) return {};
-  const std::string problem = os::errno_text(fmt::format("could not read {} as {}", path, os::user_name(::geteuid())));
+  const std::string problem = os::errno_text(attempt);
   const os::ActAsCaller caller;
   as_caller_ = ::eaccess(path.c_str(), R_OK) == 0 && may_run(directory_ + "/pg_restore");
   if (as_caller_) return {};
-  return give_up(Exit::usage, problem, "the same command with a readable dump");
+  return give_up(Exit::usage, problem, fmt::format("the same command with a dump that {} can read", user));
 }
 
 Result<std::string> DumpPrograms::execute(const std::string& program, std::vector<std::string> arguments,
@@ -87,20 +88,21 @@ Result<std::string> DumpPrograms::execute(const std::string& program, std::vecto
   return fail(Errc::invalid, fmt::format("{} {}: {}", program, status->describe(), trim((*process)->output())));
 }
 
+// Privileges on system objects are omitted, because they differ between versions and reach beyond the database. With
+// the same option, pg_restore would also omit those on the objects of extensions.
 Result<void> DumpPrograms::dump(const std::string& directory, bool with_data) const {
   return execute("pg_dump",
                  {"--format=directory", "--file=" + directory, "--no-sync", "--compress=1", "--lock-wait-timeout=60s",
-                  "--no-publications", "--no-subscriptions",
+                  "--no-publications", "--no-subscriptions", "--exclude-schema=pg_catalog",
                   with_data ? fmt::format("--jobs={}", run_->options.jobs) : "--schema-only"},
                  &run_->source_address, "")
       .transform([](const std::string&) {});
 }
 
 // Commits need not wait: the record is committed afterwards on the same primary, and it waits for all earlier WAL.
-// Privileges on system objects are omitted, because they differ between versions and reach beyond the database.
 Result<void> DumpPrograms::restore(const std::string& archive, std::vector<std::string> arguments) const {
-  arguments.insert(arguments.end(), {"--exit-on-error", "--no-tablespaces", "--no-publications", "--no-subscriptions",
-                                     "--exclude-schema=pg_catalog", archive});
+  arguments.insert(arguments.end(),
+                   {"--exit-on-error", "--no-tablespaces", "--no-publications", "--no-subscriptions", archive});
   const net::PgTarget server = run_->target_address();
   return execute("pg_restore", std::move(arguments), &server, " -c synchronous_commit=off").transform([](const auto&) {
   });

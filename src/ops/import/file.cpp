@@ -66,7 +66,7 @@ Outcome<void> check_and_load_dump(ImportRun& run) {
     return std::unexpected(as_failure(ran.error(), "the same command"));
   if (auto passed = checks.report(run.progress); !passed || run.progress.dry_run()) return passed;
   return load_dump(run, *programs, *header).transform_error([&](const Error& error) {
-    return abandon_import(run, as_failure(error, "the same command"));
+    return abandon_import(run, as_failure(error, "the same command, after creating any role that the error names"));
   });
 }
 

@@ -19,7 +19,7 @@ WHERE indrelid = ANY({}::regclass[]) AND NOT (indisunique OR indisexclusion OR i
 
 // The statements also apply to the tables that inherit the constraint. A subscription does not check foreign keys.
 constexpr std::string_view kUnvalidatedConstraints = R"(
-SELECT removal, format('%s; ALTER %s %s ADD CONSTRAINT %I %s; COMMENT ON CONSTRAINT %4$I ON %s %3$s IS %L', removal, kind, owner,
+SELECT removal, format('%s; ALTER %s %s ADD CONSTRAINT %I %s; COMMENT ON CONSTRAINT %4$I ON %6$s %3$s IS %7$L', removal, kind, owner,
     conname, pg_get_constraintdef(oid), nullif(kind, 'TABLE'), obj_description(oid, 'pg_constraint')) AS creation
 FROM pg_constraint,
   LATERAL (SELECT CASE conrelid WHEN 0 THEN 'DOMAIN' ELSE 'TABLE' END AS kind,
@@ -96,7 +96,8 @@ Result<void> defer_constraints(ImportRun& run) {
   std::vector<std::string> statements;
   for (size_t i = 0; i < rows->size(); ++i) {
     run.record.deferred_constraints.push_back(cell(*rows, i, "creation"));
-    statements.push_back(cell(*rows, i, "removal"));
+    // The creation is rehearsed, because it will run after the decision.
+    statements.push_back(cell(*rows, i, "creation") + ";" + cell(*rows, i, "removal"));
   }
   return run.target.execute_in_batches(statements);
 }

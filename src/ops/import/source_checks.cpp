@@ -108,6 +108,38 @@ Result<void> run_catalog_checks(Database& source, std::span<const CatalogCheck> 
   return {};
 }
 
+// The expressions that a restore or a subscription evaluates, if they call a function that initdb did not create.
+constexpr std::string_view kExpressionsWithFunctions = R"(
+SELECT name, coalesce(query, format('SELECT %s FROM ONLY %s', pg_get_expr(tree, r.oid), name)) AS query
+FROM relations r JOIN (
+  SELECT indrelid, indexprs, NULL FROM pg_index UNION ALL SELECT indrelid, indpred, NULL FROM pg_index
+  UNION ALL SELECT conrelid, conbin, NULL FROM pg_constraint WHERE convalidated
+  UNION ALL SELECT adrelid, adbin, NULL FROM pg_attrdef
+    JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum AND attgenerated <> ''
+  UNION ALL SELECT oid, ev_action, rtrim(pg_get_viewdef(oid), ';') FROM pg_class
+    JOIN (SELECT ev_class, ev_action FROM pg_rewrite) AS w ON ev_class = oid WHERE relkind = 'm' AND relispopulated
+) AS e(relation, tree, query) ON relation = r.oid WHERE tree::text ~ ':funcid [0-9]{5}')";
+
+// Like this session, a restore and a subscription have no schema of the application in their search_path.
+Result<void> check_functions(Database& source, Checklist& checks) {
+  const auto rows = source.query(with_relations(kExpressionsWithFunctions));
+  if (!rows) return std::unexpected(rows.error());
+  std::vector<std::string> failing;
+  for (size_t i = 0; i < rows->size(); ++i) {
+    const auto tried =
+        source.execute(fmt::format("SET LOCAL transaction_read_only = on; SET LOCAL statement_timeout = '5s'; "
+                                   "SELECT length(sample::text) FROM ({}) AS sample LIMIT 100",
+                                   cell(*rows, i, "query")));
+    if (!tried && !source.is_open()) return tried;
+    if (!tried && tried.error().code == Errc::not_found) failing.push_back(cell(*rows, i, "name"));
+  }
+  checks.add("functions", Severity::refusal,
+             "an index, constraint, generated column or query of these relations calls a function that depends on "
+             "search_path",
+             failing, "ALTER FUNCTION ... SET search_path FROM CURRENT, in a session of the application's role");
+  return {};
+}
+
 // With REPLICA IDENTITY FULL, the subscriber finds a row by comparing all columns.
 Result<std::vector<std::string>> unfit_for_full_identity(Database& source, const std::vector<std::string>& tables) {
   auto unfit = source.column(with_relations(
@@ -179,8 +211,10 @@ Result<std::vector<SavedDefinition>> read_keyless_tables(Database& source) {
 }
 
 Result<void> check_source(ImportRun& run, Checklist& checks) {
-  if (auto done = run_catalog_checks(run.source, kChecksOfAllImports, checks); !done || run.options.offline)
-    return done;
+  const auto done = run_catalog_checks(run.source, kChecksOfAllImports, checks).and_then([&] {
+    return check_functions(run.source, checks);
+  });
+  if (!done || run.options.offline) return done;
   return run_catalog_checks(run.source, kChecksOfOnlineImports, checks).and_then([&] {
     return check_keys(run, checks);
   });

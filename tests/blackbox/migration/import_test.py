@@ -44,6 +44,7 @@ def test_an_application_moves_with_its_database(cluster, source, folder):
                "alter role \"an'alyst\" set statement_timeout = '9s'")
     source.create("shop", SHOP, "locale 'C'")
     source.sql("shop", "grant pg_signal_backend to shop; create function public.privileged() returns int security definer language sql as 'select 1'")
+    source.sql("shop", "create extension pgcrypto schema public; revoke execute on function public.gen_salt(text) from public")
     passwords = pathlib.Path(folder, "passwords")
     passwords.write_text("an'alyst:x:y\n")
     with Application(cluster, source, "shop", "insert into orders default values returning id") as application:
@@ -64,6 +65,7 @@ def test_an_application_moves_with_its_database(cluster, source, folder):
                  "to_regrole('rds_superuser'), (select relreplident from pg_class where relname = 'log'), "
                  "exists (select from pg_stats where tablename = 'events')") == (77, '"Odd ""name", public', "7MB", True, "C", "shop", None, "d", True)
     assert query(owner, "select count(*), max(obj_description(oid)) from pg_constraint where not convalidated") == (2, "it's new")
+    assert query(owner, "select has_function_privilege('readers', 'gen_salt(text)', 'execute')") == (False,)
     assert query({**owner, "password": "x:y"}, "select count(*) > 0, current_setting('statement_timeout') from orders", user="an'alyst") == (True, "9s")
     assert (source.remains("shop"), source.is_writable("shop")) == ([], False)
     assert source.sql("shop", "select relreplident from pg_class where relname = 'log'") == [("d",)]
@@ -77,12 +79,17 @@ def test_a_refusal_names_every_problem_and_changes_nothing(cluster, source):
                   "alter table hidden enable row level security, force row level security; alter role unfit set default_transaction_read_only = off")
     source.sql("unfit", "create table foreign_owner (id int primary key); create role stranger login; grant select on hidden to stranger; "
                "alter role unfit noreplication")
+    source.sql("unfit", "create function one() returns int language sql as 'select 1'; create table indexed (id int primary key); "
+               "create function key(int) returns int language plpgsql immutable as 'begin return $1 + one(); end'; insert into indexed values (1); "
+               "create index on indexed (key(id), abs(id)); create materialized view m as select key(1)", user="unfit")
     source.sql("unfit", "begin; prepare transaction 'open'")
     start = ("start", source.url("unfit"), "--app", "unfit")
     plan = run_import(cluster, *start, "--dry-run", code=3).json()["plan"]
     assert {line[9:].split(":")[0] for line in plan.splitlines() if line.startswith("refused")} == {
         "keys", "row-level security", "large objects", "read-only mode", "table ownership", "read access", "prepared transactions",
-        "terminating sessions", "replication privilege", "access from the members"}
+        "terminating sessions", "replication privilege", "access from the members", "functions"}
+    (functions,) = [line for line in plan.splitlines() if "depends on search_path" in line]
+    assert "public.indexed" in functions and "public.m" in functions
     assert "type without equality such as json: public.keyless" in run_import(cluster, *start, "--keyless", "full", code=3).err
     source.sql("unfit", "rollback prepared 'open'")
     source.sql("unfit", "alter role unfit reset all")
