@@ -300,9 +300,11 @@ model::Conditions Slots::warnings(const SlotsInput& in) {
     const std::string advice = advice_on_inactive_slot(in, slot);
     if (advice.empty()) continue;
     const Lsn end = end_of_wal(*in.pg);
+    // A consumer cannot replace what max_slot_wal_keep_size removes, so its warning precedes the default limits.
+    const uint64_t threshold = slot.kind.logical ? kMuch / 2 : kMuch;
     if (slot.lost && slot.kind.logical) {
       out.push_back(model::condition("slot_lost", slot.name));
-    } else if (!slot.lost && slot.restart.bytes != 0 && end.bytes >= slot.restart.bytes + kMuch) {
+    } else if (!slot.lost && slot.restart.bytes != 0 && end.bytes >= slot.restart.bytes + threshold) {
       const double size = static_cast<double>(end.bytes - slot.restart.bytes) / static_cast<double>(kMuch);
       out.push_back(model::condition("slot_retains_wal", slot.name, fmt::format("{:.1f} GB", size), advice));
     }

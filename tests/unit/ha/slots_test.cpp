@@ -204,6 +204,8 @@ TEST(Slots, of_others_are_left_alone) {
   a.step();
   EXPECT_EQ(a.names(), "barman debezium") << "ours go when nobody wants slots";
   EXPECT_TRUE(Slots::warnings(a.in()).empty());
+  a.pg.replay_lsn = Lsn{1100 * kMb};
+  EXPECT_EQ(Slots::warnings(a.in()).size(), 1u) << "the logical slot";
   a.pg.replay_lsn = Lsn{2000 * kMb};
   ASSERT_EQ(Slots::warnings(a.in()).size(), 2u);
   EXPECT_NE(Slots::warnings(a.in())[0].text.find("slot barman is inactive and retains 1.5 GB"), std::string::npos)
