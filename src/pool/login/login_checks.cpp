@@ -174,7 +174,7 @@ void LoginChecks::serve_logins(Pool& pool) {
   };
   // After PostgreSQL has refused a connection, the next attempt decides the login.
   const bool retries = pool.failure && pool.failure->from_server && !pool.failure->sqlstate.starts_with("57P") &&
-                       !may_be_failover(pool, *pool.failure) &&
+                       (!may_be_failover(pool, *pool.failure) || pool.failure->of_replica) &&
                        (pool.assigned.empty() || pool.connecting > 0 || !pool.busy.empty());
   const bool expected = checking || retries || std::ranges::any_of(pool.assigned, queried) ||
                         (!pool.failure && (pool.connecting > 0 || pool.asked || !pool.busy.empty()));

@@ -234,6 +234,7 @@ struct Failure {
   bool from_server = false;  // PostgreSQL said so, in an ErrorResponse
   bool transient = false;    // idle servers are making room
   size_t credentials = 0;    // a hash of the credentials that were rejected; 0: the reason is another one
+  bool of_replica = false;   // it may not have replayed a new database or password yet, so the primary decides
   TimePoint hba_since = 0;   // pg_hba.conf of a leader that may admit clients has rejected each attempt since then
 };
 

@@ -10,7 +10,7 @@ bool is_from_hba(const Failure& failure) {  // NOLOGIN has the same code
 
 bool may_be_failover(const Pool& pool, const Failure& failure) {
   return pool.database->route != Route::fixed &&
-         (!failure.from_server || failure.sqlstate.starts_with("57P") || is_from_hba(failure));
+         (!failure.from_server || failure.of_replica || failure.sqlstate.starts_with("57P") || is_from_hba(failure));
 }
 
 bool delays_retry(const Pool& pool) {

@@ -34,6 +34,19 @@ void retry_on_primary(Client& client, NotRouted reason) {
   client.resume();
 }
 
+bool has_defaults_of(const Server& server, const Pool& home) {
+  return server.start && server.start->fingerprint == home.reads.fingerprint && !home.reads.outdated;
+}
+
+// If even a new server differs, the next one would too, so the pool is avoided for a while.
+void reject_for_visitor(Server& server, Client& client) {
+  constexpr std::string_view kReason = "the defaults of its role or database differ from the primary's";
+  if (!server.has_served)
+    server.pool->failure = Failure{.text = std::string(kReason), .sqlstate = "08006", .at = server.pool->context->now};
+  server.close(kReason);
+  retry_on_primary(client, NotRouted::session_settings);
+}
+
 std::string_view examined_part(Client& client, std::string_view input) {
   if (client.read.uncovered != 0) client.want_input(false);
   return input.substr(0, input.size() - std::min(input.size(), client.read.uncovered));

@@ -14,6 +14,11 @@ void leave_replica(Client& client, NotRouted reason);
 // The same for one without a server. Its input is presented again.
 void retry_on_primary(Client& client, NotRouted reason);
 
+// Whether this server of a replica has started with the same role and database settings as those of `home`.
+bool has_defaults_of(const Server& server, const Pool& home);
+// Closes such a server, and sends the client to the primary.
+void reject_for_visitor(Server& server, Client& client);
+
 inline Pool& home_of(const Client& client) {
   return client.read.home != nullptr ? *client.read.home : *client.pool;
 }

@@ -161,6 +161,7 @@ class CommitGuard : BackendPart {
 
   // The loss of the server (lost_transaction.cpp). Nothing: the session cannot continue on another one.
   [[nodiscard]] std::optional<LostTransaction> describe_loss() const;
+  [[nodiscard]] bool is_repeatable() const { return current_.journal.comparable(); }
   Journal take_journal() { return std::exchange(current_.journal, {}); }
   void runs_for_recovery() { current_.complex = true; }
   void replaces_failed_block() {

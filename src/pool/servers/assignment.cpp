@@ -20,7 +20,7 @@ void Assignment::request_server(Client& client, std::string_view input) {
     first = turn == ServerPicker::Turn::after_queue ? ServerPicker::last_server(client) != nullptr : turn == ServerPicker::Turn::first;
   }
   if (is_for_readers(pool) && !client.visits_replica) {
-    use<ReplicaReads>().route(client);
+    if (!use<ReplicaReads>().route(client)) return;
     first = true;  // no waiting client wants an idle server
   }
   if ((pool.waiting.empty() || first) && assign(pool, client) != Assigned::no) return;
@@ -103,13 +103,17 @@ Assignment::Assigned Assignment::assign(Pool& pool, Client& client) {
       server.close("the primary has moved");
       continue;
     }
+    if (client.visits_replica && !has_defaults_of(server, home_of(client))) [[unlikely]] {
+      reject_for_visitor(server, client);
+      return Assigned::left_queue;
+    }
     const bool measures = client.reader && client.reader->step != Reader::Step::none;
     if (client.read.bounded && !measures && !use<ReadPositions>().admits(server, client)) {
       client.read.behind_since = 0;
       client.read.candidate = server.member;
       use<ReadPositions>().wait(client);
       context_.wake_by(now());
-      return Assigned::returned_to_gate;
+      return Assigned::left_queue;
     }
     link(server, client);
     return Assigned::yes;
@@ -259,7 +263,7 @@ void Assignment::serve_queue(Pool& pool) {
   for (auto next = pool.waiting.begin(); next != pool.waiting.end();) {
     Client& client = *next++;
     const Assigned assigned = assign(pool, client);
-    if (assigned == Assigned::returned_to_gate) continue;
+    if (assigned == Assigned::left_queue) continue;
     if (assigned == Assigned::no) {
       // A reader whose member has busy servers lets those behind it use the idle servers of other members.
       if (client.reader && !pool.idle.empty() && may_assign(pool) && ServerPicker::has_server_of(pool, client) && client.is_linked()) {

@@ -45,7 +45,7 @@ class Assignment : Component<Admission, CommitConfirmer, Connector, LoginChecks,
   void serve_queue(Pool& pool);
   void open_servers(Pool& pool, bool may_ask = true);
   bool polls_catalog(Server& server);
-  enum class Assigned : uint8_t { no, yes, returned_to_gate };
+  enum class Assigned : uint8_t { no, yes, left_queue };
 
   Assigned assign(Pool& pool, Client& client);
   void link(Server& server, Client& client);

@@ -56,6 +56,7 @@ void ConnectFailures::login_failed(Server& server, Failure failure) {
   // In a cluster the cause may be the member rather than the user. The next attempt decides.
   failure.transient = makes_room(server, failure);
   if (server.observer) return server.close(failure.text);
+  failure.of_replica = primary_decides(server, failure);
   if (is_member_pool(pool) && pool.assigned.empty()) {
     while (!pool.waiting.empty()) retry_on_primary(pool.waiting.front(), NotRouted::replica_failed);
   }
@@ -87,6 +88,14 @@ void ConnectFailures::login_failed(Server& server, Failure failure) {
     while (!queue->empty() && (!retrying || queue->front().request_at <= attempted_at))
       queue->front().close({.sqlstate = failure.sqlstate, .text = failure.text});
   }
+}
+
+bool ConnectFailures::primary_decides(Server& server, const Failure& failure) {
+  Pool& pool = *server.pool;
+  if (!is_for_readers(pool) || is_member_pool(pool) || !failure.from_server || may_be_failover(pool, failure))
+    return false;
+  const std::string& leader = use<ReplicaReads>().members(pool).leader;
+  return !leader.empty() && server.member != leader && directory_.admits_clients(leader) != false;
 }
 
 // A member that blocks clients (G4) sends the same error as a reject rule of the operator, so the leader's member key

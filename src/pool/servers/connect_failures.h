@@ -23,6 +23,7 @@ class ConnectFailures : Component<Connector, ReplicaReads, ServerKind, UnixSocke
 
  private:
   [[nodiscard]] bool is_logged(Pool& pool, const std::string& failure) const;
+  bool primary_decides(Server& server, const Failure& failure);
   bool is_refused_by_rules(const Server& server, Failure& failure);
   bool makes_room(const Server& server, const Failure& failure);
   static bool others_serve(const Pool& pool);

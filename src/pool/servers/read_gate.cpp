@@ -64,14 +64,18 @@ bool ReadGate::continues_without_primary(Client& client) {
   const RouteState& primary = route(Route::primary);
   const TimePoint since = positions.without_sample_since();
   if (since == 0 || now() < primary.upgrade_until) return false;
-  const bool tolerant = client.read.staleness.count() > 0 && client.read.staleness == staleness_of(client);
+  const bool tolerant = staleness_of(client).count() > 0;
+  const bool stranded =
+      client.server == nullptr && client.reader && use<ReplicaReads>().is_stranded(*client.pool, client.reader->member);
   if (tolerant) {
+    if (stranded) return false;
     const bool absent = is_held(primary, context_) || positions.sampling_fails() || over(since, now(), kMemberIsSilent);
     if (!absent || (primary.why == kSwitchover && !over(since, now(), kMemberIsSilent))) return false;
   } else if (!database.reads_without_primary || !staleness_setting(client).empty() ||
              !over(since, now(), settings_.failover_hold_timeout)) {
     return false;
   }
+  if (stranded) client.reader->member.clear();  // it receives the warning
   if (client.server == nullptr && !database.primary_fallback && !use<ReplicaReads>().choose_replica(client))
     return false;
   if (!tolerant && !std::exchange(client.read.warned, true)) warn_of_stale_reads(client);
@@ -97,11 +101,11 @@ bool ReadGate::choose_member(Client& client) {
   ReplicaReads& replicas = use<ReplicaReads>();
   ClientRead& read = client.read;
   Pool& pool = *client.pool;
-  const ReadMembers& members = replicas.members(pool);
+  const std::string_view leader = replicas.fallback(pool);
   if (!client.reader) client.reader = std::make_unique<Reader>();
   Reader& reader = *client.reader;
   reader.chosen.clear();
-  if (!reader.member.empty() && reader.member == members.leader) return true;  // ReplicaReads moves it from there
+  if (!reader.member.empty() && reader.member == leader) return true;  // ReplicaReads moves it from there
   if (read.candidate.empty()) read.candidate = reader.member.empty() ? replicas.first_member(pool) : reader.member;
   if (replicas.qualifies(pool, read.candidate)) {
     if (positions.has_position(read.candidate, client)) {
@@ -111,12 +115,12 @@ bool ReadGate::choose_member(Client& client) {
     if (waits_for_candidate(client)) return false;
   }
   const bool may_move = reader.member.empty() || read.sample >= read.next_sample;
-  for (const std::string& member : members.preferred) {
+  for (const std::string& member : replicas.members(pool).preferred) {
     if (!may_move || !replicas.qualifies(pool, member) || !positions.has_position(member, client)) continue;
     reader.chosen = member;
     return true;
   }
-  if (!members.leader.empty()) {
+  if (!leader.empty()) {
     replicas.move_to_leader(client);
     return true;
   }

@@ -51,7 +51,10 @@ bool continues_normally(const Recovery& recovery) {
 std::optional<LossCause> RecoveryDriver::announced_loss(Server& server, std::string_view body) const {
   const auto fields = wire::parse_error_response(body);
   if (!fields || server.client == nullptr || server.guard.client_mode() == RecoveryMode::off) return {};
-  if (server.client->visits_replica && is_refusal_of_replica(*fields)) return LossCause::superseded;
+  // After the first results, the replica's own error says more than that of a lost transaction.
+  if (server.client->visits_replica && is_refusal_of_replica(*fields) &&
+      (fields->severity == "FATAL" || server.guard.is_repeatable()))
+    return LossCause::superseded;
   if (fields->severity == "PANIC") server.parting.terminated = true;
   if (fields->sqlstate != "57P01" && fields->sqlstate != "57P02") return {};
   if (raised_in(body, "quickdie")) return LossCause::crash;

@@ -68,9 +68,33 @@ void ReplicaReads::move_to_leader(Client& client) {
   client.reader->next_move = now() + kNextMove.count();
 }
 
-void ReplicaReads::route(Client& client) {
-  Pool& pool = *client.pool;
+std::string_view ReplicaReads::fallback(Pool& pool) {
   const std::string& leader = members(pool).leader;
+  return is_usable(pool, leader) ? leader : std::string_view();
+}
+
+bool ReplicaReads::is_stranded(Pool& pool, const std::string& member) {
+  return !member.empty() && fallback(pool).empty() && !qualifies(pool, member);
+}
+
+// In the pool's queue, a stranded client would hold up those behind it.
+bool ReplicaReads::route(Client& client) {
+  Pool& pool = *client.pool;
+  choose_wanted(client);
+  const Reader* reader = client.reader.get();
+  const bool stranded = reader != nullptr && reader->wanted == reader->member && is_stranded(pool, reader->member);
+  if (!stranded || !pool.database->max_staleness || !may_assign(pool)) return true;
+  client.read.bounded = true;
+  client.read.candidate.clear();
+  use<ReadPositions>().wait(client);
+  publish(pool);
+  context_.wake_by(now());
+  return false;
+}
+
+void ReplicaReads::choose_wanted(Client& client) {
+  Pool& pool = *client.pool;
+  const std::string_view leader = fallback(pool);
   if (client.own || (!client.reader && members(pool).preferred.empty())) return;
   if (!client.reader) client.reader = std::make_unique<Reader>();
   Reader& reader = *client.reader;
@@ -85,12 +109,12 @@ void ReplicaReads::route(Client& client) {
     return;
   }
   const bool stays = leader.empty() || qualifies(pool, reader.member);
-  reader.wanted = stays ? reader.member : leader;
+  reader.wanted = stays ? std::string_view(reader.member) : leader;
   if (!stays && (reader.member != leader || now() >= reader.next_move)) reader.step = Reader::Step::measure;
 }
 
 void ReplicaReads::reroute(Pool& pool) {
-  for (Client& client : pool.waiting) route(client);
+  for (auto next = pool.waiting.begin(); next != pool.waiting.end();) route(*next++);
 }
 
 void ReplicaReads::connect_failed(Pool& pool, const std::string& member) {

@@ -22,8 +22,12 @@ class ReplicaReads : Component<ReadPositions> {
   bool choose_replica(Client& client);
   void move_to_leader(Client& client);
 
-  // Sets the member that the client wants for its next transaction.
-  void route(Client& client);
+  std::string_view fallback(Pool& pool);  // the leader; empty: it is absent, forbidden, or refuses connections
+  // A client of this member cannot continue there, and no primary can show that another one is as current.
+  bool is_stranded(Pool& pool, const std::string& member);
+
+  // Sets the member that the client wants for its next transaction. False: it is stranded, and waits at the ReadGate.
+  bool route(Client& client);
   void reroute(Pool& pool);  // the waiting clients, after a change in the cluster
   void connect_failed(Pool& pool, const std::string& member);
   [[nodiscard]] static std::string member_for_new_server(const Pool& pool);
@@ -42,6 +46,7 @@ class ReplicaReads : Component<ReadPositions> {
     std::string database, member;
   };
 
+  void choose_wanted(Client& client);
   [[nodiscard]] bool is_usable(const Pool& pool, const std::string& member) const;
   std::string next_member(Pool& pool, bool even_behind);
   void ask(Server& server, bool after_pause);

@@ -111,7 +111,7 @@ pool::ReadMembers ClientDirectory::read_members(const pool::Pool& pool) {
   // The primary stands in while replicas are between the two limits.
   members.tolerated.insert(members.tolerated.end(), members.preferred.begin(), members.preferred.end());
   for (const ClusterMember& member : news_.members) {
-    if (member.leader && !member.host.empty() && pool.database->primary_fallback) members.leader = member.name;
+    if (member.leader && !member.host.empty() && !news_.unreachable && pool.database->primary_fallback) members.leader = member.name;
   }
   return members;
 }
@@ -123,7 +123,7 @@ Result<Target> ClientDirectory::cluster_target(const pool::Pool& pool, const Ent
   if (members.empty()) return fail(Errc::unavailable, "no known cluster member matches the role of this database");
   const ClusterMember* chosen = route == pool::Route::primary ? members.back() : members[(advances ? next_replica_++ : next_replica_) % members.size()];
   // A replica does not publish whether it blocks clients, so the leader decides on a login that pg_hba.conf has rejected.
-  if (pool.failure && pool.failure->sqlstate == "28000" && admits_clients(news_.leader) != false) {
+  if (pool.failure && (pool.failure->sqlstate == "28000" || pool.failure->of_replica) && admits_clients(news_.leader) != false) {
     if (const auto leader = members_for(pool::Route::primary, entry, 1); !leader.empty()) chosen = leader.back();
   }
   return Target{.host = chosen->host, .port = chosen->port, .member = chosen->name,

@@ -1,6 +1,7 @@
 """The database name NAME_ro: a client's reads never go back in time, and the name is read-only wherever it leads."""
 import contextlib
 import subprocess
+import time
 
 import psycopg
 
@@ -122,3 +123,25 @@ def test_name_is_read_only_when_it_leads_to_the_primary(make_cluster):
     with connect(cluster, "postgres") as client:
         client.execute("insert into written values (2)")
         assert client.execute("table written").fetchall() == [(2,)]
+
+
+def test_a_client_of_the_lost_primary_does_not_hold_up_other_readers(make_cluster):
+    cluster = make_cluster()
+    cluster.up()
+    create_counter(cluster)
+    primary, (lost, survivor) = cluster.primary(), cluster.replicas()
+    with reader_of(cluster, survivor) as reader, contextlib.closing(connect(cluster)) as stranded:
+        with replay_paused(survivor):
+            cluster.act("kill", lost.name)
+            primary.sql("update counter set n = 2")
+            stranded.execute("set pgdba.max_staleness = 0")
+            assert value(stranded, "select inet_server_port()") == primary.port
+            stranded.execute("set pgdba.max_staleness = '1h'")
+            cluster.act("kill", primary.name)
+        stranded.pgconn.send_query(b"table counter")
+        deadline = time.monotonic() + 12  # the leader lock expires meanwhile
+        while (began := time.monotonic()) < deadline:
+            assert value(reader, "select inet_server_port() from pg_sleep(0.1)") == survivor.port
+            assert time.monotonic() < began + 3
+        with connect(cluster) as newcomer:
+            assert value(newcomer, "select inet_server_port()") == survivor.port

@@ -94,7 +94,7 @@ class Shop:
 def shop(cluster):
     cluster.primary().sql(f"do $$ begin {SCHEMA}; end $$", 30)
     databases = {"postgres": "role=primary", "current": "dbname=postgres role=replica max_staleness=0", "older": "dbname=postgres role=replica",
-                 "session": "dbname=postgres role=replica max_staleness=0 pool_mode=session",
+                 "session": "dbname=postgres role=replica max_staleness=0 pool_mode=session", "recent": "role=replica max_staleness=0",
                  "reports": "dbname=postgres role=replica max_staleness=0 primary_fallback=off"}
     with open(cluster.endpoints.passfile) as file, open_folder() as folder:
         password = next(line.split(":")[4].strip() for line in file if ":postgres:" in line)
@@ -135,6 +135,28 @@ def test_the_session_follows_a_routed_read_and_a_pipeline_returns_to_the_primary
             assert client.rows(read, query(f"update prices set price = {price}"), read) == [(str(price - 1), "2020-01-01 09:00:00+09")]
             assert client.rows() == [] and client.rows()[0][0] == str(price)
         assert shop.counters()["replica"] > 1
+
+
+def test_a_routed_read_has_the_current_defaults_of_its_database(shop):
+    shop.primary.sql("create schema other create view prices as select 2 as price")
+    read, routing = query("select price from prices"), "-c pgdba.route_reads=on"
+    try:
+        for schema, price in (("shop", "1"), ("other", "2"), ("shop", "1")):
+            shop.primary.sql(f"alter database postgres set search_path = {schema}")
+            with shop.client(options=routing) as client, shop.busy_primary():
+                shop.wait_routed(client, read)
+                assert [client.rows(read) for _ in range(20)] == [[(price,)]] * 20
+    finally:
+        shop.primary.sql("alter database postgres reset search_path")
+        shop.primary.sql("drop schema other cascade")
+
+
+def test_the_primary_decides_on_a_login_that_a_replica_refuses(shop):
+    with shop.stalled():
+        shop.primary.sql("create database recent", 30)
+        with shop.client("recent", "") as client:
+            assert client.value("select pg_is_in_recovery()") == "f"
+    shop.primary.sql("drop database recent with (force)", 30)
 
 
 def test_routed_reads_avoid_a_stalled_replica_and_return(shop):
