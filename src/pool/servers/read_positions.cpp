@@ -55,7 +55,7 @@ bool ReadPositions::resolve(Client& client) {
   if (read.sample != 0 && read.term == term_) return true;
   const bool tolerant = read.staleness.count() > 0;
   const auto sample = std::ranges::partition_point(samples_, [&](const Sample& each) {
-    return each.number < read.next_sample && !(tolerant && read.since - each.asked_at <= read.staleness.count());
+    return each.number < read.next_sample && (!tolerant || read.since - each.asked_at > read.staleness.count());
   });
   if (sample == samples_.end()) {
     want_sample(*client.pool);

@@ -93,7 +93,7 @@ std::optional<StandbySample> read_standby_sample(const std::vector<std::vector<s
     if (!position.valid()) sample.unreadable = row[sender_name];
     standbys.push_back({priority, position});
   }
-  sample.replicated = in_recovery || list.names.empty() ? kEndOfWal : replicated_position(list, std::move(standbys));
+  sample.replicated = in_recovery || list.names.empty() ? kEndOfWal : replicated_position(list, standbys);
   return sample;
 }
 

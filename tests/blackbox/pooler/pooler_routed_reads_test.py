@@ -182,7 +182,8 @@ def test_a_read_that_a_replica_ends_is_repeated_on_the_primary(shop, fault):
 
         def start_on_replica():  # a replica can be too slow for one read
             client.send(parse("", slow), bind("", "2"), execute(), SYNC)
-            (node,) = wait_until("the read runs", 30, lambda: [node for node in shop.cluster.nodes.values() if node.sql(f"select count(*) {running}") == ("1",)])
+            (node,) = wait_until("the read runs", 30,
+                                 lambda: [node for node in shop.cluster.nodes.values() if node.sql(f"select count(*) {running}") == ("1",)])
             return node if node in shop.replicas else not client.finish()
 
         replica = wait_until("a replica runs the read", 60, start_on_replica)
