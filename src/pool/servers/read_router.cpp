@@ -109,8 +109,8 @@ bool ReadRouter::is_usable(Pool& home, const std::string& member) {
   return may_assign(pool) && (!pool.failure || pool.servers > pool.connecting);
 }
 
-// Returns a slot. The primary has slot 0, and wins a tie; it is left out if only replicas with the position count.
-std::expected<size_t, NotRouted> ReadRouter::least_loaded(Pool& home, bool with_position, const Client& client) {
+// Returns a slot. The primary has slot 0, and wins a tie.
+std::expected<size_t, NotRouted> ReadRouter::least_loaded(Pool& home, Among among, const Client& client) {
   const std::vector<std::string>& replicas = use<ReplicaReads>().members(home).preferred;
   const auto load = [&](size_t slot) {
     return ledger_.member_loads[slot].transactions.load(std::memory_order_relaxed);
@@ -119,10 +119,10 @@ std::expected<size_t, NotRouted> ReadRouter::least_loaded(Pool& home, bool with_
   for (size_t slot = 1; slot <= std::min(replicas.size(), kMostRoutedMembers - 1); ++slot) {
     const std::string& member = replicas[slot - 1];
     if (!is_usable(home, member) || (best && load(*best) <= load(slot))) continue;
-    if (!with_position || use<ReadPositions>().has_position(member, client)) best = slot;
+    if (among != Among::current_replicas || use<ReadPositions>().has_position(member, client)) best = slot;
   }
   if (!best) return std::unexpected(replicas.empty() ? NotRouted::no_replica : NotRouted::replica_behind);
-  return !with_position && load(0) <= load(*best) ? 0 : *best;
+  return among == Among::members && load(0) <= load(*best) ? 0 : *best;
 }
 
 bool ReadRouter::route(Client& client, std::string_view input) {
@@ -139,17 +139,18 @@ bool ReadRouter::route(Client& client, std::string_view input) {
     counts_load_ = true;
     slot = check_session(client).and_then([&] { return harmless_batch(client, input); }).and_then([&](size_t batch) {
       size = batch;
-      return least_loaded(pool, false, client);
+      return least_loaded(pool, Among::members, client);
     });
     if (slot == 0) count_read(pool, Environment::route(Route::primary).leader);
     if (!slot) ++pool.reads.counters.not_routed[std::to_underlying(slot.error())];
   }
-  if (counts_load_) read.load = ledger_.member_loads[slot.value_or(0)].take();
-  if (slot.value_or(0) == 0) return false;
+  if (slot.value_or(0) == 0) {
+    if (counts_load_) read.load = ledger_.member_loads[0].take();
+    return false;
+  }
+  // The wait for the sample is no work of a replica, so one is chosen afterwards.
   use<ReadPositions>().begin(client, {});
   read.routed = true;
-  read.slot = *slot;
-  read.candidate = pool.readers.members.preferred[*slot - 1];
   read.uncovered = input.size() - size;
   client.request_at = now();
   use<ReadPositions>().wait(client);
@@ -164,6 +165,20 @@ void ReadRouter::use_primary(Client& client, NotRouted reason) {
   use<Assignment>().end_wait(client);
 }
 
+// False: there is no such replica, and the client uses the primary.
+bool ReadRouter::choose_replica(Client& client, Among among) {
+  const auto slot = least_loaded(*client.pool, among, client);
+  if (!slot) {
+    use_primary(client, slot.error());
+    return false;
+  }
+  ClientRead& read = client.read;
+  read.slot = *slot;
+  read.candidate = client.pool->readers.members.preferred[*slot - 1];
+  read.load = ledger_.member_loads[*slot].take();
+  return true;
+}
+
 bool ReadRouter::advance(Client& client) {
   ReadPositions& positions = use<ReadPositions>();
   ClientRead& read = client.read;
@@ -174,20 +189,14 @@ bool ReadRouter::advance(Client& client) {
     use_primary(client, NotRouted::replica_behind);
     return true;
   }
+  if (!read.load && !choose_replica(client, Among::replicas)) return true;
   if (!is_usable(home, read.candidate) || !positions.has_position(read.candidate, client)) {
     if (read.behind_since == 0) read.behind_since = now();
     if (is_usable(home, read.candidate)) {
       if (!over(read.behind_since, now(), kWaitForReplica)) return false;
       positions.mark_behind(read.candidate);
     }
-    const auto other = least_loaded(home, true, client);
-    if (!other) {
-      use_primary(client, other.error());
-      return true;
-    }
-    read.slot = *other;
-    read.candidate = home.readers.members.preferred[*other - 1];
-    read.load = ledger_.member_loads[*other].take();
+    if (!choose_replica(client, Among::current_replicas)) return true;
   }
   visit(client, pool_of(home, read.candidate));
   use<Assignment>().end_wait(client);

@@ -23,10 +23,13 @@ class ReadRouter : Component<Assignment, ReadPositions, Registry, ReplicaReads> 
   bool advance(Client& client);
 
  private:
+  enum class Among : uint8_t { members, replicas, current_replicas };
+
   bool route(Client& client, std::string_view input);
   [[nodiscard]] std::expected<void, NotRouted> check_session(const Client& client) const;
   std::expected<size_t, NotRouted> harmless_batch(Client& client, std::string_view input) const;
-  std::expected<size_t, NotRouted> least_loaded(Pool& home, bool with_position, const Client& client);
+  std::expected<size_t, NotRouted> least_loaded(Pool& home, Among among, const Client& client);
+  bool choose_replica(Client& client, Among among);
   Pool& pool_of(Pool& home, const std::string& member);
   bool is_usable(Pool& home, const std::string& member);
   void use_primary(Client& client, NotRouted reason);

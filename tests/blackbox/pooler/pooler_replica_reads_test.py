@@ -1,10 +1,10 @@
 """The database name NAME_ro: a client's reads never go back in time, and the name is read-only wherever it leads."""
 import contextlib
 import subprocess
-import time
 
 import psycopg
 
+from harness.commands import configure
 from harness.pooler import BIN
 from harness.replication import replay_paused
 from harness.waiting import wait_until
@@ -128,6 +128,8 @@ def test_name_is_read_only_when_it_leads_to_the_primary(make_cluster):
 def test_a_client_of_the_lost_primary_does_not_hold_up_other_readers(make_cluster):
     cluster = make_cluster()
     cluster.up()
+    configure(cluster, "ttl=60")
+    lock = f"/service/{cluster.name}/leader"
     create_counter(cluster)
     primary, (lost, survivor) = cluster.primary(), cluster.replicas()
     with reader_of(cluster, survivor) as reader, contextlib.closing(connect(cluster)) as stranded:
@@ -139,9 +141,10 @@ def test_a_client_of_the_lost_primary_does_not_hold_up_other_readers(make_cluste
             stranded.execute("set pgdba.max_staleness = '1h'")
             cluster.act("kill", primary.name)
         stranded.pgconn.send_query(b"table counter")
-        deadline = time.monotonic() + 12  # the leader lock expires meanwhile
-        while (began := time.monotonic()) < deadline:
-            assert value(reader, "select inet_server_port() from pg_sleep(0.1)") == survivor.port
-            assert time.monotonic() < began + 3
-        with connect(cluster) as newcomer:
-            assert value(newcomer, "select inet_server_port()") == survivor.port
+        for expected in (lock, ""):
+            for _ in range(15):
+                assert value(reader, "select inet_server_port() from pg_sleep(0.1)") == survivor.port
+            with connect(cluster) as newcomer:
+                assert value(newcomer, "select inet_server_port()") == survivor.port
+            assert cluster.etcdctl("get", "--keys-only", lock).strip() == expected
+            cluster.etcdctl("del", lock)
