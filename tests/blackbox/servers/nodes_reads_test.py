@@ -14,7 +14,11 @@ SECONDS = searches.scaled(600)
 # The primary serves the reads while no replica is current, and its part of the routed ones.
 MIN_REPLICA_SHARE = {READ_ONLY_NAME: 0.4, ROUTED: 0.2}
 
-pytestmark = [pytest.mark.timeout(SECONDS + 600), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
+pytestmark = [
+    pytest.mark.timeout(SECONDS + 600),
+    pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces"),
+    pytest.mark.short_lease,  # the clients occupy more than one core, so agents miss their time limits beside the other tests
+]
 
 
 @pytest.fixture(scope="module")
