@@ -59,7 +59,7 @@ Done print_app_access(CommandContext& context, const AppArguments& options) {
     }
   }
   if (terminal.structured()) {
-    terminal.show(app_access_json(terminal, options.name, *access));
+    terminal.show(app_access_json(terminal, options.name, *access).set("changed", access->changed));
   } else {
     terminal.data(terminal.table() ? text : table.tsv());
   }
@@ -93,15 +93,11 @@ Done print_app_url(CommandContext& context, const AppArguments& options) {
 Done print_app_list(CommandContext& context, const AppArguments& options) {
   const auto apps = ops::app_list(context, options);
   if (!apps) return std::unexpected(apps.error());
-  using State = ops::AppRoleState;
   wire::JsonValue items = wire::JsonValue::list();
   Table table({"NAME", "READ-ONLY ROLE", "STATE"});
-  for (const ops::AppState& app : *apps) {
-    const std::string reader = app.reader == State::complete ? app.reader_name() : "";
-    const char* state = app.database_owner.empty() ? "no database" : "ready";
-    if (app.owner == State::incomplete || app.reader == State::incomplete) state = "incomplete";
-    items.add(wire::JsonValue().set("name", app.name).set("read_only_role", app_field(reader)).set("state", state));
-    table.row({{app.name, Tint::bold}, {reader}, {state}});
+  for (const auto& [name, reader, state] : *apps) {
+    items.add(wire::JsonValue().set("name", name).set("read_only_role", app_field(reader)).set("state", state));
+    table.row({{name, Tint::bold}, {reader}, {state}});
   }
   const Terminal& terminal = context.terminal;
   if (terminal.structured()) {

@@ -29,7 +29,7 @@ class AppCommand {
   Outcome<AppAccess> create();
   Outcome<AppAccess> rotate();
   Outcome<AppAccess> url(bool lock);
-  Outcome<std::vector<AppState>> list();
+  Outcome<std::vector<AppSummary>> list();
 
  private:
   Outcome<void> connect();
@@ -41,6 +41,8 @@ class AppCommand {
   [[nodiscard]] AppRoleState state_of(bool read_only) const { return read_only ? app_.reader : app_.owner; }
   [[nodiscard]] AppLogin login_of(bool read_only) const;
   [[nodiscard]] std::string command(const char* verb, bool read_only) const;
+  Result<void> connect_to_database(deploy::AdminSession& database, const AppState& app) const;
+  [[nodiscard]] const char* judge(const AppState& app) const;
   Result<void> create_objects(const AppLogin& login);
   Result<std::vector<std::string>> grant_missing(const AppLogin& login);
   Result<std::string> repair(const AppLogin& login);
@@ -182,32 +184,43 @@ Result<void> AppCommand::create_objects(const AppLogin& login) {
   return login.read_only ? Result<void>() : session_.execute(open_app_database_sql(app_));
 }
 
+Result<void> AppCommand::connect_to_database(deploy::AdminSession& database, const AppState& app) const {
+  net::PgTarget target = superuser_.primary;
+  target.dbname = app.name;
+  return database.connect(target);
+}
+
 // Returns the statements, which a dry run does not execute.
 Result<std::vector<std::string>> AppCommand::grant_missing(const AppLogin& login) {
-  net::PgTarget target = superuser_.primary;
-  target.dbname = app_.name;
   deploy::AdminSession database(context_.loop, from_seconds(options_.timeout_s));
-  const auto find = [&] { return missing_app_privileges(database, app_, login.read_only); };
+  auto repair = connect_to_database(database, app_).and_then([&] {
+    return missing_app_privileges(database, app_, login.read_only);
+  });
+  if (!repair) return std::unexpected(repair.error());
+  // With default privileges in place, an object can lack a privilege only because it was revoked deliberately.
+  const bool new_reader = login.read_only && app_.reader != AppRoleState::complete;
+  const std::string_view kinds = new_reader ? kAllObjectKinds : repair->kinds_without_defaults;
+  const auto find_objects = [&] { return missing_object_privileges(database, app_, kinds); };
   const auto execute = [&](const std::vector<std::string>& statements) {
     return statements.empty() ? Result<void>() : database.execute(join(statements, ";"));
   };
-  auto missing = database.connect(target).and_then(find);
-  if (!missing || missing->empty() || context_.progress.dry_run()) return missing;
+  const auto objects = find_objects();
+  if (!objects) return objects;
+  std::vector<std::string>& statements = repair->statements;
+  statements.append_range(*objects);
+  if (context_.progress.dry_run()) return statements;
   // The second round covers the tables that were created before the default privileges were committed.
-  return execute(*missing).and_then(find).and_then(execute).transform([&] { return *missing; });
+  return execute(statements).and_then(find_objects).and_then(execute).transform([&] { return statements; });
 }
 
-// Returns the plan of a dry run.
+// Returns the statements as the plan of a dry run.
 Result<std::string> AppCommand::repair(const AppLogin& login) {
   const auto statements = grant_missing(login);
   if (!statements) return std::unexpected(statements.error());
   std::string plan;
   for (const std::string& statement : *statements) {
-    if (context_.progress.dry_run()) {
-      plan += fmt::format("would run {}\n", statement);
-    } else {
-      context_.progress.phase("ran " + statement);
-    }
+    plan += fmt::format("would run {}\n", statement);
+    if (!context_.progress.dry_run()) context_.progress.phase("ran " + statement);
   }
   return plan;
 }
@@ -290,6 +303,7 @@ Outcome<AppAccess> AppCommand::create() {
     context_.progress.plan(plan.empty() ? "would change nothing\n" : plan);
     return AppAccess();
   }
+  access.changed = !plan.empty() || !completion.empty();
   if (completion.empty()) return access;
   verify(access);
   if (auto done = session_.execute(completion); !done) return failure(done.error());
@@ -324,14 +338,37 @@ Outcome<AppAccess> AppCommand::rotate() {
     return std::unexpected(as_failure(
         std::move(done.error()).context("could not confirm the change, so the old password may no longer work"),
         command("rotate", options_.read_only)));
+  access->changed = true;
   verify(*access);
   return access;
 }
 
-Outcome<std::vector<AppState>> AppCommand::list() {
+const char* AppCommand::judge(const AppState& app) const {
+  if (app.owner == AppRoleState::incomplete || app.reader == AppRoleState::incomplete) return "incomplete";
+  if (app.database_owner != app.name) return "no database";
+  deploy::AdminSession database(context_.loop, from_seconds(options_.timeout_s));
+  auto repair =
+      connect_to_database(database, app).and_then([&] { return missing_app_privileges(database, app, false); });
+  if (repair && repair->statements.empty() && app.reader == AppRoleState::complete)
+    repair = missing_app_privileges(database, app, true);
+  if (!repair) {
+    context_.progress.warn(fmt::format("could not check database {}: {}", app.name, repair.error().text));
+    return "unknown";
+  }
+  if (repair->statements.empty()) return "ready";
+  context_.progress.warn(
+      fmt::format("{0} does not have the standard privileges; to compare: pgdba app create {0} --dry-run", app.name));
+  return "privileges differ";
+}
+
+Outcome<std::vector<AppSummary>> AppCommand::list() {
   if (auto ready = connect(); !ready) return std::unexpected(ready.error());
-  return read_apps(session_).transform_error(
-      [&](const Error& error) { return as_failure(error, action_->status_command()); });
+  const auto apps = read_apps(session_);
+  if (!apps) return std::unexpected(as_failure(apps.error(), action_->status_command()));
+  std::vector<AppSummary> out;
+  for (const AppState& app : *apps)
+    out.push_back({app.name, app.reader == AppRoleState::complete ? app.reader_name() : "", judge(app)});
+  return out;
 }
 
 }  // namespace
@@ -348,7 +385,7 @@ Outcome<AppAccess> app_url(Context& context, const AppOptions& options) {
   return AppCommand(context, options).url(false);
 }
 
-Outcome<std::vector<AppState>> app_list(Context& context, const AppOptions& options) {
+Outcome<std::vector<AppSummary>> app_list(Context& context, const AppOptions& options) {
   return AppCommand(context, options).list();
 }
 

@@ -33,11 +33,16 @@ struct AppAccess {
   std::vector<AppLogin> logins;  // empty in a dry run
   std::string ca_file;
   std::optional<Failure> unverified;  // the passwords are set, but a login failed
+  bool changed = false;
+};
+
+struct AppSummary {
+  std::string name, read_only_role, state;
 };
 
 Outcome<AppAccess> app_create(Context& context, const AppOptions& options);
 Outcome<AppAccess> app_rotate(Context& context, const AppOptions& options);
 Outcome<AppAccess> app_url(Context& context, const AppOptions& options);
-Outcome<std::vector<AppState>> app_list(Context& context, const AppOptions& options);
+Outcome<std::vector<AppSummary>> app_list(Context& context, const AppOptions& options);
 
 }  // namespace pgdba::ops

@@ -24,33 +24,60 @@ SELECT statement FROM app LEFT JOIN pg_namespace ON nspname = 'public', LATERAL 
   (2, format('GRANT ALL ON DATABASE %I TO %s', datname, owner),
    (SELECT count(DISTINCT privilege_type) FROM aclexplode(acl) WHERE grantee = owner) < 3),
   (3, 'CREATE SCHEMA public', nspowner IS NULL),
-  (4, format('ALTER SCHEMA public OWNER TO %s', owner), nspowner IS DISTINCT FROM owner),
+  (4, format('ALTER SCHEMA public OWNER TO %s', owner), (nspowner = ANY(owners)) IS NOT TRUE),
   (5, format('GRANT ALL ON SCHEMA public TO %s', owner), nspacl IS NOT NULL AND
    (SELECT count(DISTINCT privilege_type) FROM aclexplode(nspacl) WHERE grantee = nspowner) < 2),
   (6, 'REVOKE CREATE ON SCHEMA public FROM PUBLIC',
    EXISTS (SELECT FROM aclexplode(nspacl) WHERE grantee = 0 AND privilege_type = 'CREATE'))
 ) AS steps(step, statement, missing) WHERE missing ORDER BY step)";
 
-// GRANT ... ON ALL TABLES would include those of other owners.
 constexpr std::string_view kMissingForReader = R"(
-SELECT format('ALTER ROLE %s SET default_transaction_read_only = on', grantee) AS statement FROM app
+SELECT format('ALTER ROLE %s SET default_transaction_read_only = on', grantee) AS statement, '' AS kind FROM app
 WHERE NOT EXISTS (SELECT FROM pg_db_role_setting WHERE setrole = grantee AND setdatabase = 0
   AND 'default_transaction_read_only=on' = ANY(setconfig))
 UNION ALL
-SELECT format('%sGRANT %s ON %s TO %s', prefix, privilege, object, app.grantee) FROM app, LATERAL (
-  SELECT '', 'CONNECT', format('DATABASE %I', datname), acl
+SELECT format('%sGRANT %s ON %s TO %s', prefix, privilege, object, app.grantee), kind FROM app, LATERAL (
+  SELECT '', 'CONNECT', format('DATABASE %I', datname), acl, ''
+  UNION ALL
+  SELECT '', 'USAGE', 'SCHEMA public', nspacl, '' FROM pg_namespace WHERE nspname = 'public' AND nspowner = ANY(owners)
   UNION ALL
   SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %s ', owner), privilege, objects, (SELECT defaclacl FROM pg_default_acl
-    WHERE defaclrole = owner AND defaclnamespace = 0 AND defaclobjtype::text = kind)
+    WHERE defaclrole = owner AND defaclnamespace = 0 AND defaclobjtype::text = kind), kind
   FROM (VALUES ('n', 'USAGE', 'SCHEMAS'), ('r', 'SELECT', 'TABLES'), ('S', 'SELECT', 'SEQUENCES'))
     AS kinds(kind, privilege, objects)
-  UNION ALL
-  SELECT '', 'USAGE', format('SCHEMA %I', nspname), nspacl FROM pg_namespace WHERE nspowner = owner
-  UNION ALL
-  SELECT '', 'SELECT', oid::regclass::text, relacl FROM pg_class
-  WHERE relowner = owner AND relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND relpersistence <> 't'
-) AS wanted(prefix, privilege, object, granted)
+) AS wanted(prefix, privilege, object, granted, kind)
 WHERE NOT EXISTS (SELECT FROM aclexplode(granted) AS g WHERE g.grantee = app.grantee AND privilege_type = privilege))";
+
+// GRANT ... ON ALL TABLES would include those of other owners.
+constexpr std::string_view kMissingOnObjects = R"(
+SELECT format('GRANT %s ON %s TO %s', privilege, object, app.grantee) AS statement FROM app, LATERAL (
+  SELECT 'n', 'USAGE', format('SCHEMA %I', nspname), nspacl FROM pg_namespace
+  WHERE nspowner = owner AND nspname <> 'public'
+  UNION ALL
+  SELECT CASE relkind WHEN 'S' THEN 'S' ELSE 'r' END, 'SELECT', oid::regclass::text, relacl FROM pg_class
+  WHERE relowner = owner AND relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND relpersistence <> 't'
+) AS wanted(kind, privilege, object, granted)
+WHERE NOT EXISTS (SELECT FROM aclexplode(granted) AS g WHERE g.grantee = app.grantee AND privilege_type = privilege)
+  AND strpos({}, kind) > 0)";
+
+// `query` can use the relation `app`, and returns the column `statement`, and optionally `kind`.
+Result<AppRepair> query_repair(deploy::AdminSession& database, const AppState& app, bool read_only,
+                               std::string_view query) {
+  const auto rows = database.query(fmt::format(
+      R"(WITH app AS (
+  SELECT {0}::regrole AS owner, array_remove(ARRAY[{0}::regrole, to_regrole('pg_database_owner')], NULL)::oid[] AS owners,
+         {1}::regrole AS grantee, coalesce(datacl, acldefault('d', datdba)) AS acl, datname
+  FROM pg_database WHERE datname = current_database()) {2})",
+      net::quote_literal(net::quote_identifier(app.name)),
+      net::quote_literal(net::quote_identifier(read_only ? app.reader_name() : app.name)), query));
+  if (!rows) return std::unexpected(rows.error());
+  AppRepair repair;
+  for (size_t i = 0; i < rows->size(); ++i) {
+    repair.statements.emplace_back(rows->text(i, "statement").value_or(""));
+    repair.kinds_without_defaults += rows->text(i, "kind").value_or("");
+  }
+  return repair;
+}
 
 std::string app_role_comment(bool read_only, bool complete) {
   return fmt::format("pgdba application {}{}", read_only ? "reader" : "owner", complete ? "" : " (incomplete)");
@@ -141,18 +168,15 @@ std::string open_app_database_sql(const AppState& app) {
   return fmt::format("ALTER DATABASE {} CONNECTION LIMIT -1", net::quote_identifier(app.name));
 }
 
-Result<std::vector<std::string>> missing_app_privileges(deploy::AdminSession& database, const AppState& app,
-                                                        bool read_only) {
-  const auto rows = database.query(fmt::format(
-      "WITH app AS (SELECT {}::regrole AS owner, {}::regrole AS grantee, coalesce(datacl, acldefault('d', datdba)) AS "
-      "acl, datname FROM pg_database WHERE datname = current_database()) {}",
-      net::quote_literal(net::quote_identifier(app.name)),
-      net::quote_literal(net::quote_identifier(read_only ? app.reader_name() : app.name)),
-      read_only ? kMissingForReader : kMissingForOwner));
-  if (!rows) return std::unexpected(rows.error());
-  std::vector<std::string> statements;
-  for (size_t i = 0; i < rows->size(); ++i) statements.emplace_back(rows->text(i, "statement").value_or(""));
-  return statements;
+Result<AppRepair> missing_app_privileges(deploy::AdminSession& database, const AppState& app, bool read_only) {
+  return query_repair(database, app, read_only, read_only ? kMissingForReader : kMissingForOwner);
+}
+
+Result<std::vector<std::string>> missing_object_privileges(deploy::AdminSession& database, const AppState& app,
+                                                           std::string_view kinds) {
+  if (kinds.empty()) return {};
+  return query_repair(database, app, true, fmt::format(kMissingOnObjects, net::quote_literal(kinds)))
+      .transform([](AppRepair repair) { return std::move(repair.statements); });
 }
 
 }  // namespace pgdba::ops

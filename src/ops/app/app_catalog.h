@@ -35,8 +35,20 @@ std::string create_app_role_sql(const std::string& role, bool read_only);
 std::string complete_app_role_sql(const std::string& role, bool read_only);
 std::string create_app_database_sql(const std::string& name, const DatabaseLocale& locale);
 std::string open_app_database_sql(const AppState& app);
-// The statements that give a role its documented privileges. `database` is connected to the application's database.
-Result<std::vector<std::string>> missing_app_privileges(deploy::AdminSession& database, const AppState& app,
-                                                        bool read_only);
+
+// Kinds of objects are letters of pg_default_acl.defaclobjtype.
+inline constexpr std::string_view kAllObjectKinds = "nrS";
+
+struct AppRepair {
+  std::vector<std::string> statements;
+  std::string kinds_without_defaults;
+};
+
+// What a role lacks in the privileges of the database and the schema public, and in the default privileges.
+// `database` is connected to the application's database.
+Result<AppRepair> missing_app_privileges(deploy::AdminSession& database, const AppState& app, bool read_only);
+// The statements that let the read-only role read the owner's other existing objects of these kinds.
+Result<std::vector<std::string>> missing_object_privileges(deploy::AdminSession& database, const AppState& app,
+                                                           std::string_view kinds);
 
 }  // namespace pgdba::ops

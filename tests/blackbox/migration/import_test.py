@@ -71,6 +71,8 @@ def test_an_application_moves_with_its_database(cluster, source, folder):
     assert source.sql("shop", "select relreplident from pg_class where relname = 'log'") == [("d",)]
     assert in_cluster(cluster, "shop", "select count(*) from pg_subscription where subname ~ 'pgdba' and subdbid = "
                       "(select oid from pg_database where datname = 'shop')") == [(0,)]
+    # The source's privileges are kept, and PostgreSQL 13 lets every role create objects in the schema public.
+    assert app(cluster, "create", "shop", "--dry-run")["plan"] == "would run REVOKE CREATE ON SCHEMA public FROM PUBLIC"
     assert "is decided" in run_import(cluster, "abort", "--app", "shop", "--yes", code=3).json()["error"]
 
 

@@ -14,6 +14,10 @@ def catalog(cluster):
     return cluster.primary().sql("select (select array_agg(r order by oid) from pg_authid r), array_agg((datname, datacl) order by oid) from pg_database")
 
 
+def state(cluster, name):
+    return next(entry["state"] for entry in app(cluster, "list")["applications"] if entry["name"] == name)
+
+
 def test_roles_have_least_privileges(cluster):
     owner, reader = app(cluster, "create", "shop", "--read-only")["roles"]
     assert query(reader, "select pg_is_in_recovery(), current_database()", "replica_url") == (True, "shop")
@@ -52,9 +56,11 @@ def test_a_second_create_restores_the_privileges_in_a_recreated_database(cluster
     wait_until("the pooler connects again", 30, lambda: query(owner, "select 1"))
     query(owner, "create schema s; create table s.t (id serial); insert into s.t default values")
     before = catalog(cluster)
+    assert state(cluster, "Again") == "privileges differ"
     assert 'would run REVOKE ALL ON DATABASE "Again" FROM PUBLIC' in app(cluster, "create", "Again", "--dry-run")["plan"]
     assert catalog(cluster) == before
-    assert [role["password"] for role in app(cluster, "create", "Again")["roles"]] == [None, None]
+    repaired = app(cluster, "create", "Again")
+    assert (repaired["changed"], [role["password"] for role in repaired["roles"]], state(cluster, "Again")) == (True, [None, None], "ready")
     query(owner, "create schema later; create table later.t as select 2 as id; create table t as select 3 as id")
     assert query(reader, "select (select last_value from s.t_id_seq), (table s.t), (table later.t), (table t)") == (1, 1, 2, 3)
     assert query(owner, "select has_database_privilege(%r, 'Again', 'connect'), has_schema_privilege('Again_ro', 'public', 'create'), "
@@ -65,6 +71,25 @@ def test_a_second_create_restores_the_privileges_in_a_recreated_database(cluster
     app(cluster, "create", "Again")
     query(owner, "create table t as select 4; create schema last")
     assert query(reader, "select *, has_database_privilege('Again', 'connect') from t") == (4, True)
+
+
+def test_a_second_create_keeps_a_deliberate_revoke(cluster):
+    owner, reader = app(cluster, "create", "private", "--read-only")["roles"]
+    query(owner, "create schema hidden; create table salaries (id serial); revoke all on schema hidden from private_ro; "
+                 "revoke all on salaries, salaries_id_seq from private_ro")
+    readable = ("select has_schema_privilege('hidden', 'usage'), has_table_privilege('salaries', 'select'), "
+                "has_sequence_privilege('salaries_id_seq', 'select')")
+    assert state(cluster, "private") == "ready" and not app(cluster, "create", "private", "--read-only")["changed"]
+    assert query(reader, readable) == (False, False, False)
+    query(owner, "alter default privileges revoke select on sequences from private_ro")
+    assert state(cluster, "private") == "privileges differ" and app(cluster, "create", "private")["changed"]
+    assert query(reader, readable) == (False, False, True)
+
+
+def test_a_database_that_refuses_connections_is_listed(cluster):
+    app(cluster, "create", "closed")
+    cluster.primary().sql("alter database closed allow_connections false")
+    assert state(cluster, "closed") == "unknown"
 
 
 @pytest.mark.parametrize("lock", ["role locked nologin", "role locked_ro nologin", "database locked connection limit 0"])
