@@ -29,7 +29,8 @@ class Cluster:
         switch = stack.enter_context(contextlib.closing(lan.Switch()))
         *self.servers, self.clients = (stack.enter_context(contextlib.closing(lan.Server(switch, number + 1))) for number in range(size + 1))
         self.primary = self.servers[0]
-        token = nodes.create(self.primary)
+        nodes.create(self.primary)
+        token = self.primary.pgdba("node", "token", "--servers", size - 1).out.split()[-1]
         for server in self.servers[1:]:
             nodes.join(server, token)
         self.load_tables()
