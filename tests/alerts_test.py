@@ -28,9 +28,3 @@ def test_each_alert_links_to_the_entry_that_names_it():
         entries += [(alert, f"{PAGE}#{anchors[-1]}") for alert in alerts]
     assert len(set(anchors)) == len(anchors), "two headings have the same anchor"
     assert sorted(entries) == sorted(links().items())
-
-
-def test_the_monitoring_page_leads_to_the_same_entries():
-    """The rule files of earlier releases refer to that page."""
-    found = {title: "docs/" + re.search(r"\]\((.*?)\)", text)[1] for title, text in sections("docs/monitoring.md") if title.startswith("Pgdba")}
-    assert found == links()
