@@ -18,6 +18,22 @@ Done print_join_command(CommandContext& context, const deploy::NodeOptions& opti
   return Exit::done;
 }
 
+template <auto operation>
+Done print_setup(CommandContext& context, const deploy::NodeOptions& options) {
+  const Outcome<deploy::ServerSetup> setup = operation(context, options);
+  if (!setup) return std::unexpected(setup.error());
+  const Terminal& terminal = context.terminal;
+  const std::string& line = setup->join_command;
+  if (terminal.structured() && !terminal.dry_run()) {
+    wire::JsonValue out;
+    out.set("schema_version", 1).set("done", true).set("changed", setup->changed);
+    terminal.show(out.set("join_command", line.empty() ? wire::JsonValue() : wire::JsonValue(line)));
+  } else if (!line.empty()) {
+    terminal.data(line + "\n");
+  }
+  return Exit::done;
+}
+
 std::shared_ptr<deploy::NodeOptions> add(CLI::App& group, Parsed& parsed, const char* name, const char* about,
                                          Command run, CLI::App*& command) {
   auto options = std::make_shared<deploy::NodeOptions>();
@@ -107,7 +123,7 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
       "  db2$ sudo pgdba node join pgdba1.…\n  db3$ sudo pgdba node join pgdba1.…");
   CLI::App* command = nullptr;
   auto create = add(*group, parsed, "create", "Create a cluster with this server as its first node",
-                    print_join_command<deploy::node_create>, command);
+                    print_setup<deploy::node_create>, command);
   command->add_option("--cluster", create->cluster, "Cluster name; required without --standby-of")->type_name("NAME");
   command
       ->add_option("--data-dir", create->data_dir,
@@ -127,8 +143,8 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
       "--require-tls", create->require_tls,
       "Require TLS from other machines; this is the default, except that a second site follows the first");
   add_self(*command, *create, parsed);
-  auto join =
-      add(*group, parsed, "join", "Add this server to the cluster that issued the token", deploy::node_join, command);
+  auto join = add(*group, parsed, "join", "Add this server to the cluster that issued the token",
+                  print_setup<deploy::node_join>, command);
   command
       ->add_option("token", join->token,
                    "Token printed by `node create` or `node token`; - reads it from standard input")

@@ -30,7 +30,14 @@ struct NodeOptions {
   std::string role = "data";              // join, token
   bool standby = false;                   // token: for a second site
 };
-Done node_join(Context& context, const NodeOptions& options);
+
+struct ServerSetup {
+  bool changed = false;      // false in a dry run, and if the server was already set up
+  std::string join_command;  // for other servers; empty if no token was issued
+};
+Outcome<ServerSetup> node_create(Context& context, const NodeOptions& options);
+Outcome<ServerSetup> node_join(Context& context, const NodeOptions& options);
+
 Done node_start(Context& context, const NodeOptions& options);
 Done node_leave(Context& context, const NodeOptions& options);
 Done node_set_address(Context& context, const NodeOptions& options);
@@ -41,7 +48,6 @@ Done node_reset(Context& context, const NodeOptions& options);
 Outcome<std::shared_ptr<Deployment>> find_server_deployment(const NodeOptions& options);
 
 // These return the command with which other servers join. It is empty if no token was issued.
-Outcome<std::string> node_create(Context& context, const NodeOptions& options);
 Outcome<std::string> node_token(Context& context, const NodeOptions& options);
 Outcome<std::string> node_recover(Context& context, const NodeOptions& options);
 Outcome<std::string> node_replace(Context& context, const NodeOptions& options);

@@ -68,7 +68,8 @@ model::SiteAddress site_address_of(const JsonValue& value) {
   model::SiteAddress out{value.text("cluster"), {}, value.text("authority")};
   for (const std::string& entry : split(value.text("hosts"), ',')) {
     const std::string_view host = trim(entry);
-    if (!host.empty() && host.find_first_not_of("0123456789.") == std::string_view::npos) out.hosts.emplace_back(host);
+    const char* digits = host.contains(':') ? "0123456789abcdef:" : "0123456789.";
+    if (!host.empty() && host.find_first_not_of(digits) == std::string_view::npos) out.hosts.emplace_back(host);
   }
   return out;
 }
@@ -102,7 +103,7 @@ std::string site_change_problem(std::string_view before, std::string_view after)
   const auto site = site_config_of(parse_json_value(after).value_or(JsonValue()));
   if (!site || site->link != old_site->link || site->state != old_site->state)
     return "this cluster is one of two sites; to change its role, run pgdba cluster promote, demote or unlink";
-  if (site->other.hosts.empty()) return "pgdba_site.other.hosts: expected comma-separated IPv4 addresses";
+  if (site->other.hosts.empty()) return "pgdba_site.other.hosts: expected comma-separated IP addresses";
   const auto config = parse_dynamic_config(after);
   if (!config) return {};
   if (!limits_slot_wal(config->config))

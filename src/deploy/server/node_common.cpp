@@ -1,11 +1,6 @@
 #include "deploy/server/node_common.h"
 
-#include <arpa/inet.h>
 #include <fmt/format.h>
-#include <ifaddrs.h>
-#include <net/if.h>
-#include <netinet/in.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -16,6 +11,7 @@
 #include "deploy/common/pooler_login.h"
 #include "deploy/common/programs.h"
 #include "deploy/connections.h"
+#include "deploy/server/addresses.h"
 #include "deploy/server/join/join.h"
 #include "deploy/server/servers.h"
 #include "deploy/server/setup/adopt.h"
@@ -32,25 +28,6 @@ std::string short_host_name() {
   ::gethostname(text, sizeof text - 1);
   const std::string name = lower(text);
   return name.substr(0, name.find('.'));
-}
-
-// Addresses of this machine that others could reach; bridges of containers are none, except with `all`.
-std::vector<std::string> own_addresses(bool all = false) {
-  std::vector<std::string> out;
-  ifaddrs* list = nullptr;
-  if (::getifaddrs(&list) != 0) return out;
-  for (const ifaddrs* entry = list; entry != nullptr; entry = entry->ifa_next) {
-    const std::string_view name = entry->ifa_name;
-    if (entry->ifa_addr == nullptr || entry->ifa_addr->sa_family != AF_INET) continue;
-    const bool internal = (entry->ifa_flags & IFF_LOOPBACK) != 0 || (entry->ifa_flags & IFF_UP) == 0 ||
-                          name.starts_with("docker") || name.starts_with("br-");
-    if (internal && !all) continue;
-    char text[INET_ADDRSTRLEN] = {};
-    const auto* address = reinterpret_cast<const sockaddr_in*>(entry->ifa_addr);
-    if (::inet_ntop(AF_INET, &address->sin_addr, text, sizeof text) != nullptr) out.emplace_back(text);
-  }
-  ::freeifaddrs(list);
-  return out;
 }
 
 }  // namespace
@@ -89,30 +66,8 @@ Target node_target(const NodeFile& node) {
   return out;
 }
 
-Outcome<std::string> choose_address(const std::string& requested) {
-  const auto own = own_addresses();
-  std::string address = !requested.empty() ? requested : own.size() == 1 ? own.front() : "";
-  if (address.empty()) {
-    return give_up(Exit::usage,
-                   own.empty() ? "this machine has no address that other servers can reach"
-                               : "this machine has several addresses: " + join(own, ", "),
-                   "the same command with --address set to an address that the other servers can reach");
-  }
-  if (auto problem = problem_with_address(address))
-    return give_up(Exit::usage, fmt::format("--address {} {}", address, *problem));
-  if (std::ranges::find(own, address) == own.end())
-    return give_up(Exit::usage,
-                   fmt::format("this machine does not have the address {}; it has {}", address, join(own, ", ")));
-  return address;
-}
-
 std::string previous_address_file(const NodeFile& node) {
   return node.in_directory("previous-address");
-}
-
-bool has_address(const std::string& address) {
-  const auto all = own_addresses(true);
-  return all.empty() || std::ranges::count(all, address) > 0;
 }
 
 Outcome<void> check_own_address(const NodeFile& node) {
@@ -120,7 +75,7 @@ Outcome<void> check_own_address(const NodeFile& node) {
   if (os::exists(previous_address_file(node)))
     return give_up(Exit::failed, fmt::format("the address change of {} has not finished", node.self.name), next);
   if (has_address(node.self.address)) return {};
-  const auto own = own_addresses();
+  const auto own = external_addresses();
   return give_up(
       Exit::failed,
       fmt::format("{} no longer has the address {}; it has {}", node.self.name, node.self.address,
@@ -149,14 +104,18 @@ std::string bin_dir_of_major(int major) {
 
 }  // namespace
 
-Outcome<NodeFile> plan_node(const NodeOptions& options, const std::string& cluster) {
+std::string requested_server_name(const NodeOptions& options) {
+  return options.name.empty() ? short_host_name() : options.name;
+}
+
+Outcome<NodeFile> plan_node(const NodeOptions& options, const std::string& cluster, const Token* token) {
   NodeFile node;
   node.cluster = cluster;
-  node.self.name = options.name.empty() ? short_host_name() : options.name;
+  node.self.name = requested_server_name(options);
   if (auto problem = problem_with_server_name(node.self.name))
     return give_up(Exit::usage, fmt::format("the name of this server, {}, {}", node.self.name, *problem),
                    "the same command with --name db1");
-  const auto address = choose_address(options.address);
+  const auto address = choose_address(options.address, token != nullptr ? token->address : "");
   if (!address) return std::unexpected(address.error());
   node.self.address = *address;
   node.self.role = parse_role(options.role).value_or(Role::data);

@@ -27,9 +27,6 @@ std::vector<Server> newest_pooler_hosts(Context& context, const NodeFile& node);
 
 std::optional<WallTime> certificate_expiry(const std::string& path);  // none: the file is not readable
 
-// `requested` if this machine has that address; by default, its only external address.
-Outcome<std::string> choose_address(const std::string& requested);
-bool has_address(const std::string& address);  // also true if the addresses cannot be listed
 // Fails if the machine has lost the configured address, or if `set-address` was interrupted.
 Outcome<void> check_own_address(const NodeFile& node);
 std::string previous_address_file(const NodeFile& node);
@@ -43,8 +40,9 @@ Outcome<os::Identity> prepare_server(const Context& context, const NodeFile& nod
 Done start_and_verify(Context& context, NodeFile node, const os::Identity& owner, BootTime deadline);
 Done verify_services(Context& context, NodeFile node, const os::Identity& owner, BootTime deadline);
 
+std::string requested_server_name(const NodeOptions& options);
 // Name, address and programs of this server for a cluster that it is about to belong to.
-Outcome<NodeFile> plan_node(const NodeOptions& options, const std::string& cluster);
+Outcome<NodeFile> plan_node(const NodeOptions& options, const std::string& cluster, const Token* token);
 // Whether `create` or `join` was interrupted. Rerunning the command resumes it.
 bool half_made(const NodeFile& node);
 Result<void> mark_half_made(const NodeFile& node, bool half);
@@ -70,13 +68,22 @@ Outcome<void> enlist_self(Context& context, const NodeFile& node, BootTime deadl
 // Unless `report` is empty, prints it after a write, or a corresponding line after a read.
 Outcome<void> wait_write(Context& context, const NodeFile& node, BootTime deadline, const std::string& report = {});
 
+// node_repeat.cpp
+enum class TokenUse { join, second_site };
+bool is_set_up(const std::string& cluster);  // `create` or `join` has finished on this server
+// Refuses arguments that do not describe this server. An expired token is accepted.
+Outcome<ServerSetup> confirm_setup(Context& context, const NodeOptions& options, const std::string& cluster,
+                                   const Token* token, TokenUse use);
+
 // node_pooler.cpp
 Done verify_pooler_host(Context& context, const NodeFile& node, BootTime deadline);
 Done leave_as_pooler_host(Context& context, const NodeFile& node, const os::Identity& owner,
                           const NodeOptions& options);
 Done remove_pooler_host(Context& context, dcs::Store& store, const NodeFile& node, const std::string& name);
 
-Outcome<Token> read_token(const Context& context, const std::string& text);  // "-": from standard input
+Outcome<Token> read_token(const std::string& text);  // "-": from standard input
+// Only in a dry run. Otherwise the issuing server decides by its own clock, and logs the attempt.
+Outcome<void> refuse_expired_token(const Context& context, const Token& token);
 // A new token of this server, and the line to type elsewhere; as the cluster's user.
 Outcome<std::string> join_line(const Context& context, const NodeFile& node, int servers, Role role = Role::data);
 void print_connection(const Context& context, const NodeFile& node);

@@ -10,6 +10,7 @@
 
 #include "base/text.h"
 #include "deploy/keeper.h"
+#include "deploy/server/addresses.h"
 #include "deploy/server/node_common.h"
 #include "deploy/wait.h"
 #include "net/http_client.h"

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "deploy/server/addresses.h"
 #include "os/files.h"
 #include "pg/server/programs.h"
 
@@ -41,9 +42,12 @@ std::vector<Server> servers_of(const JsonValue& list) {
   return out;
 }
 
+std::string url_host(const std::string& address) {
+  return is_ipv6(address) ? "[" + address + "]" : address;
+}
+
 std::string host_port(const std::string& address, uint16_t port) {
-  return address.find(':') == std::string::npos ? fmt::format("{}:{}", address, port)
-                                                : fmt::format("[{}]:{}", address, port);
+  return fmt::format("{}:{}", url_host(address), port);
 }
 
 std::string https(const std::string& address, uint16_t port) {

@@ -82,6 +82,7 @@ inline constexpr const char* kStateRoot = "/var/lib/pgdba";
 // "https://10.0.0.1:2379", with brackets around an IPv6 address.
 std::string https(const std::string& address, uint16_t port);
 std::string host_port(const std::string& address, uint16_t port);
+std::string url_host(const std::string& address);
 
 std::string format_node_file(const NodeFile& node);
 Result<NodeFile> parse_node_file(std::string_view text, const std::string& path);

@@ -11,6 +11,8 @@ import weakref
 
 from .apart import Apart
 
+IPV4, IPV6 = "10.77.0", "fd00:77:"  # subnets
+
 
 @contextlib.contextmanager
 def network_of(server: typing.Any) -> typing.Iterator[None]:
@@ -44,10 +46,10 @@ class Server(Apart):
     memory_mb = 3072  # pgdba sizes PostgreSQL by this, and many servers share the real memory
     instances = weakref.WeakSet()  # their logs are shown when a test fails
 
-    def __init__(self, switch, number, subnet="10.77.0", offset=0):
-        self.switch = switch
+    def __init__(self, switch, number, subnet=IPV4, offset=0):
+        self.switch, self.subnet = switch, subnet
         self.name = f"db{number}"
-        self.address = f"{subnet}.{offset + number}"
+        self.address = f"{subnet}{':' if subnet == IPV6 else '.'}{offset + number}"
         super().__init__()
         os.chmod(self.home, 0o700)  # as /root is
         self.instances.add(self)
@@ -74,7 +76,8 @@ class Server(Apart):
         self.switch.command("ip", "link", "delete", self.name, code=None)
         self.switch.link("add", self.name, "type", "veth", "peer", "name", "eth0", "netns", self.first)
         self.switch.link("set", self.name, "master", "lan", "up")
-        self.command("sh", "-ec", f"ip address add {self.address}/24 dev eth0; ip link set eth0 up")
+        prefix = "64 nodad" if self.subnet == IPV6 else "24"
+        self.command("sh", "-ec", f"ip address add {self.address}/{prefix} dev eth0; ip link set eth0 up")
 
     def unplug(self):
         self.switch.link("set", self.name, "down")

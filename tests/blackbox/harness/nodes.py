@@ -30,6 +30,17 @@ def join(server, token):
     print(f"join: {time.monotonic() - began:.1f} s")
 
 
+def assert_repeatable(server, *words):
+    """This `pgdba node` command, and its dry run, succeed without a change to the server's settings."""
+    def settings():
+        return server.command("cat", *(f"{CONFIG_DIR}/{name}" for name in ("server.crt", "server.key", "patroni.yml", "secrets/rest"))).out
+
+    before = settings()
+    assert server.pgdba("node", *words, "--dry-run").out == "would change nothing\n"
+    assert server.pgdba("node", *words, "-o", "json").json() == {"schema_version": 1, "done": True, "changed": False, "join_command": None}
+    assert settings() == before
+
+
 def listed(server):
     return {entry["name"]: entry for entry in server.pgdba("node", "list", "-o", "json").json()["servers"]}
 

@@ -9,7 +9,7 @@ import struct
 import time
 
 from .journal import CheckedThread, Endpoints
-from .lan import Server, Switch, network_of
+from .lan import IPV4, Server, Switch, network_of
 from .nodes import create, join
 from .waiting import wait_until
 
@@ -57,9 +57,9 @@ class Link:
 
 
 class Site:
-    def __init__(self, stack, size, offset):
+    def __init__(self, stack, size, offset, subnet):
         self.switch = stack.enter_context(contextlib.closing(Switch()))
-        self.servers = [stack.enter_context(contextlib.closing(Server(self.switch, number + 1, offset=offset))) for number in range(size)]
+        self.servers = [stack.enter_context(contextlib.closing(Server(self.switch, number + 1, subnet, offset))) for number in range(size)]
         self.db1 = self.servers[0]
 
     def cluster(self, *words, code=0):
@@ -104,8 +104,8 @@ class Poolers(Endpoints):
 class Sites(contextlib.ExitStack):
     """`first` and `second` never change. A test that swaps their roles swaps them back."""
 
-    def create_first(self, size, round_trip=0.02):
-        self.first, self.second = Site(self, size, 0), Site(self, size, 100)
+    def create_first(self, size, round_trip=0.02, subnet=IPV4):
+        self.first, self.second = Site(self, size, 0, subnet), Site(self, size, 100, subnet)
         self.link = self.enter_context(contextlib.closing(Link([self.first.switch, self.second.switch], round_trip)))
         self.join_token = create(self.first.db1)
         self.first.db1.psql("create table t (id int)")

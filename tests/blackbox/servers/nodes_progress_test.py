@@ -122,6 +122,7 @@ def test_a_removed_server_that_runs_again_is_not_listed(db):
     token = primary.pgdba("node", "replace", removed.name, "--yes", seconds=200).out.split()[-1]
     removed.boot()
     assert "pgdba node reset" in removed.pgdba("node", "start", code=1, seconds=120).err
+    assert "pgdba node reset" in removed.pgdba("node", "join", token, code=1).err
     notice = f"{removed.name} was removed from the cluster but is running again"
     wait_until("status names the server", 60, lambda: notice in " ".join(status(primary)["warnings"]), every=0.5)
     for report in (status(primary), page(replica)):

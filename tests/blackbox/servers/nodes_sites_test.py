@@ -14,7 +14,7 @@ import pytest
 from harness.cluster import PROGRAM
 from harness.journal import Journal
 from harness.lan import network_of
-from harness.nodes import CONFIG_DIR, install, join, sign, write
+from harness.nodes import CONFIG_DIR, assert_repeatable, install, join, sign, write
 from harness.sites import DEADLINE, Poolers, Sites, direct, swap
 from harness.waiting import stays, wait_until
 
@@ -151,6 +151,8 @@ def test_two_commands_create_a_site_that_can_take_over(unlinked, tmp_path):
     second.db1.pgdba("node", "create", "--standby-of", unlinked.token, "--dry-run")
     assert "site" not in first.status()
     unlinked.create_second()
+    assert_repeatable(second.db1, "create", "--standby-of", unlinked.token)
+    assert "not created as a site" in first.db1.pgdba("node", "create", "--standby-of", unlinked.token, code=3).err
 
     certificate = ("--cert", f"{CONFIG_DIR}/server.crt", "--key", f"{CONFIG_DIR}/server.key")
     assert "etcdserver" in curl(first.db1, first.db1, 2379, "/version", *certificate).out

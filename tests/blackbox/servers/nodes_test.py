@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from harness.nodes import TLS_PORTS, create, end_of, install, listed, shown_end, sign, three, write
+from harness.nodes import TLS_PORTS, assert_repeatable, create, end_of, install, listed, shown_end, sign, three, write
 from harness.tree import ROOT
 from harness.waiting import wait_until
 
@@ -34,8 +34,10 @@ def test_one_server_takes_acknowledged_writes_with_tls(servers):
     # Without a certificate etcd answers nobody.
     # With TLS 1.2, the refusal is part of the handshake.
     assert "alert" in db1.command("curl", "-sS", "--tls-max", "1.2", "--cacert", "/etc/pgdba/prod/ca.crt", "https://10.77.0.1:2379/version", code=35).err
-    again = db1.pgdba("node", "create", "--cluster", "prod", code=3)
-    assert "already belongs to cluster prod" in again.err
+    assert_repeatable(db1, "create", "--cluster", "prod")
+    assert_repeatable(db1, "create", "--cluster", "prod", "--name", "db1", "--address", db1.address, "--data-dir", "/var/lib/pgdba/prod/data/")
+    for option, value in (("--name", "db7"), ("--address", "10.77.0.7"), ("--data-dir", "/srv/data"), ("--pg-bin-dir", "/opt/bin")):
+        assert f", not {value}" in db1.pgdba("node", "create", "--cluster", "prod", option, value, code=3).err
 
     # A certificate that ends soon is renewed, and every program shows the new one, without a restart.
     first = db1.command("cat", "/etc/pgdba/prod/server.crt").out
@@ -82,8 +84,11 @@ def test_three_servers_and_any_one_can_be_lost(servers):
     assert db1.psql("select bool_and(ssl) from pg_stat_ssl join pg_stat_replication using (pid)").out.strip() == "t"
     assert "db1" in db3.pgdba("status").out, "without registration"
 
-    refused = db2.pgdba("node", "join", token, code=3)
-    assert "already belongs to cluster prod" in refused.err
+    version, _, fingerprint, secret = token.split(".")
+    expired = b"prod 10.77.0.1 1".hex()
+    assert_repeatable(db2, "join", f"{version}.{expired}.{fingerprint}.{secret}")
+    assert "its role is data, not witness" in db2.pgdba("node", "join", token, "--role", "witness", code=3).err
+    assert "from another cluster of that name" in db2.pgdba("node", "join", token.replace(fingerprint, "0" * 64), code=3).err
 
     # A planned switchover waits for the transactions of every pooler: they follow etcd, by their server's certificate.
     rows = "; ".join(["insert into t values (3)", "select pg_sleep(0.02)"] * 200)

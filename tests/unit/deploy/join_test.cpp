@@ -4,6 +4,7 @@
 
 #include <thread>
 
+#include "deploy/server/addresses.h"
 #include "deploy/server/etcd/etcd_members.h"
 #include "deploy/server/join/token.h"
 #include "net/certificates.h"
@@ -98,6 +99,14 @@ TEST(Join, NamesAndAddressesAreWhatTheySay) {
     EXPECT_TRUE(problem_with_server_name(bad)) << bad;
   EXPECT_FALSE(problem_with_address("10.0.0.1"));
   for (const char* bad : {"", "127.0.0.1", "0.0.0.0", "db1", "10.0.0.1,DNS:db9", "10.0.0"})
+    EXPECT_TRUE(problem_with_address(bad)) << bad;
+}
+
+TEST(Addresses, AnIpv6AddressHasOneSpelling) {
+  EXPECT_EQ(canonical_address("[FD00:0:0::01]"), "fd00::1");
+  EXPECT_EQ(canonical_address("db1"), "db1");
+  EXPECT_FALSE(problem_with_address("fd00::1"));
+  for (const char* bad : {"FD00::1", "[fd00::1]", "::", "::1", "fe80::1", "fd00::1%eth0", "::ffff:10.0.0.1"})
     EXPECT_TRUE(problem_with_address(bad)) << bad;
 }
 

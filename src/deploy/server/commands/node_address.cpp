@@ -11,6 +11,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "deploy/server/addresses.h"
 #include "deploy/server/etcd/etcd_files.h"
 #include "deploy/server/etcd/membership.h"
 #include "deploy/server/keeper/renewal.h"
@@ -134,7 +135,7 @@ Done node_set_address(Context& context, const NodeOptions& options) {
                    fmt::format("sudo pgdba node replace {0} --cluster {1}   (on a data server; then here: sudo pgdba "
                                "node reset --cluster {1})",
                                node->self.name, node->cluster));
-  const auto address = choose_address(options.address);
+  const auto address = choose_address(options.address, node->self.address);
   if (!address) return std::unexpected(address.error());
   const bool unchanged = *address == node->self.address && !os::exists(previous_address_file(*node));
   if (unchanged) {

@@ -1,8 +1,5 @@
 // The checks and warnings that precede any change by `pgdba node create` and `join`.
-#include <arpa/inet.h>
 #include <fmt/format.h>
-#include <netinet/in.h>
-#include <sys/socket.h>
 #include <sys/statvfs.h>
 #include <sys/timex.h>
 
@@ -14,6 +11,7 @@
 #include "base/text.h"
 #include "dcs/health.h"
 #include "deploy/common/programs.h"
+#include "deploy/server/addresses.h"
 #include "deploy/server/join/join_checks.h"
 #include "deploy/server/join/locales.h"
 #include "deploy/server/node_common.h"
@@ -34,17 +32,6 @@ std::vector<uint16_t> ports_of_role(Role role) {
   return {kPostgresPort, kRestPort, kPoolerPort, kEtcdPort, kEtcdPeerPort, kJoinPort};
 }
 
-bool can_listen(const std::string& address, uint16_t port) {
-  const os::Fd fd(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  const int on = 1;
-  sockaddr_in where{};
-  where.sin_family = AF_INET;
-  where.sin_port = htons(port);
-  ::inet_pton(AF_INET, address.c_str(), &where.sin_addr);
-  return fd && ::setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
-         ::bind(fd.get(), reinterpret_cast<const sockaddr*>(&where), sizeof where) == 0;
-}
-
 std::string said_by(const std::vector<std::string>& command) {
   auto output = run_for_output(command, kQuickProgram);
   return output ? *output : "";
@@ -58,7 +45,7 @@ std::string postgres_unit(const NodeFile& node) {
 // Runs a program, because the C library's lookup has no timeout.
 std::vector<std::string> addresses_of_name(const std::string& name) {
   std::vector<std::string> out;
-  for (const std::string& line : split(run_for_output({"getent", "ahostsv4", name}, 2s).value_or(""), '\n')) {
+  for (const std::string& line : split(run_for_output({"getent", "ahosts", name}, 2s).value_or(""), '\n')) {
     if (line.find("STREAM") != std::string::npos) out.push_back(line.substr(0, line.find(' ')));
   }
   return out;
@@ -139,12 +126,6 @@ bool in_protected_home(const std::string& path) {
 
 Outcome<void> check_server(const NodeFile& node) {
   std::vector<std::string> problems;
-  if (os::exists(node.in_directory("node.json"))) {
-    return give_up(Exit::refused, fmt::format("this server already belongs to cluster {}", node.cluster),
-                   fmt::format("pgdba status --name {0}   or, to add a server: sudo pgdba node token --cluster {0}   "
-                               "or, if this server was removed: sudo pgdba node reset --cluster {0}",
-                               node.cluster));
-  }
   for (const std::string& directory : {node.directory(), node.state()}) {
     if (!os::list_folder(directory).empty()) problems.push_back(directory + " contains unrelated files");
   }

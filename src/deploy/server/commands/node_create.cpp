@@ -143,12 +143,16 @@ Outcome<void> plan_data(Context& context, const NodeOptions& options, NodeFile& 
   return {};
 }
 
-Outcome<std::string> create_first_server(Context& context, const NodeOptions& options, StandbySite* site) {
+Outcome<ServerSetup> create_first_server(Context& context, const NodeOptions& options, StandbySite* site) {
   if (auto problem = problem_with_name(options.cluster))
     return give_up(Exit::usage, fmt::format("--cluster {} {}", options.cluster, *problem),
                    "sudo pgdba node create --cluster prod");
   if (auto root = need_root(); !root) return std::unexpected(root.error());
-  auto node = plan_node(options, options.cluster);
+  const Token* token = site != nullptr ? &site->token() : nullptr;
+  if (is_set_up(options.cluster)) return confirm_setup(context, options, options.cluster, token, TokenUse::second_site);
+  if (auto valid = token != nullptr ? refuse_expired_token(context, *token) : Outcome<void>(); !valid)
+    return std::unexpected(valid.error());
+  auto node = plan_node(options, options.cluster, token);
   if (!node) return std::unexpected(node.error());
   if (auto known = check_known_pg_version(node->pg_major); !known) return std::unexpected(as_failure(known.error()));
   node->self.etcd = node->self.authority = true;
@@ -167,11 +171,11 @@ Outcome<std::string> create_first_server(Context& context, const NodeOptions& op
   if (context.progress.dry_run() && site != nullptr) {
     context.progress.plan(fmt::format("would create cluster {} with this server, {} at {}, as a standby site of {}\n",
                                       node->cluster, node->self.name, node->self.address, site->token().address));
-    return std::string();
+    return ServerSetup();
   }
   if (context.progress.dry_run()) {
     print_plan(context, *node, *identity);
-    return std::string();
+    return ServerSetup();
   }
   if (!node->data_dir.empty() && !again) {
     auto sure = context.progress.confirm(fmt::format(
@@ -201,17 +205,17 @@ Outcome<std::string> create_first_server(Context& context, const NodeOptions& op
   if (!line) return std::unexpected(line.error());
   print_connection(context, *node);
   context.progress.say("On each of two more servers, within an hour:");
-  return line;
+  return ServerSetup{true, std::move(*line)};
 }
 
 }  // namespace
 
-Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
+Outcome<ServerSetup> node_create(Context& context, const NodeOptions& options) {
   if (options.token.empty() && options.cluster.empty())
     return give_up(Exit::usage, "--cluster is required", "sudo pgdba node create --cluster prod");
   if (options.token.empty()) return create_first_server(context, options, nullptr);
   if (auto root = need_root(); !root) return std::unexpected(root.error());
-  const auto token = read_token(context, options.token);
+  const auto token = read_token(options.token);
   if (!token)
     return give_up(token.error().exit, token.error().text, "sudo pgdba node token --standby   on the first site");
   NodeOptions named = options;

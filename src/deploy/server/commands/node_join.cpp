@@ -213,27 +213,31 @@ Result<os::Identity> create_service_user(const NodeFile& node) {
 
 }  // namespace
 
-Outcome<Token> read_token(const Context& context, const std::string& text) {
+Outcome<Token> read_token(const std::string& text) {
   std::string line = text;
   if (text == "-") std::getline(std::cin, line);  // keeps the token out of the process list
   auto token = parse_token(line);
   if (!token)
     return give_up(Exit::usage, token.error().text,
                    "sudo pgdba node token   on a server of the cluster creates a new token");
-  // Otherwise the issuing server decides by its own clock, and logs the attempt.
-  if (context.progress.dry_run() && context.loop.wall_now() >= token->ends)
-    return give_up(Exit::refused, fmt::format("the token expired at {}", format_utc(token->ends)),
-                   fmt::format("sudo pgdba node token   on {}", token->address));
   if (auto problem = problem_with_name(token->cluster)) return give_up(Exit::usage, "the token's cluster " + *problem);
   return *token;
 }
 
-Done node_join(Context& context, const NodeOptions& options) {
+Outcome<void> refuse_expired_token(const Context& context, const Token& token) {
+  if (!context.progress.dry_run() || context.loop.wall_now() < token.ends) return {};
+  return give_up(Exit::refused, fmt::format("the token expired at {}", format_utc(token.ends)),
+                 fmt::format("sudo pgdba node token   on {}", token.address));
+}
+
+Outcome<ServerSetup> node_join(Context& context, const NodeOptions& options) {
   if (auto root = need_root(); !root) return std::unexpected(root.error());
-  auto token = read_token(context, options.token);
+  auto token = read_token(options.token);
   if (!token) return std::unexpected(token.error());
   select_cluster(context, token->cluster);
-  auto node = plan_node(options, token->cluster);
+  if (is_set_up(token->cluster)) return confirm_setup(context, options, token->cluster, &*token, TokenUse::join);
+  if (auto valid = refuse_expired_token(context, *token); !valid) return std::unexpected(valid.error());
+  auto node = plan_node(options, token->cluster, &*token);
   if (!node) return std::unexpected(node.error());
   if (!half_made(*node)) {
     if (auto good = check_server(*node); !good) return std::unexpected(good.error());
@@ -247,7 +251,7 @@ Done node_join(Context& context, const NodeOptions& options) {
   if (context.progress.dry_run()) {
     context.progress.plan(fmt::format("would join cluster {} at {} as {} with the address {}\n", token->cluster,
                                       token->address, node->self.name, node->self.address));
-    return Exit::done;
+    return ServerSetup();
   }
   const auto timeout = from_seconds(options.timeout_s);
   const BootTime deadline = context.loop.after(timeout);
@@ -284,11 +288,12 @@ Done node_join(Context& context, const NodeOptions& options) {
     if (!in) return std::unexpected(in.error());
     context.progress.phase("this server is an etcd member");
   }
-  if (auto verified = verify_joined(context, *node, *identity, deadline); !verified) return verified;
+  if (auto verified = verify_joined(context, *node, *identity, deadline); !verified)
+    return std::unexpected(verified.error());
   const os::ActAs act(*identity);
   if (auto done = mark_half_made(*node, false); !done) return std::unexpected(as_failure(done.error()));
   print_connection(context, *node);
-  return Exit::done;
+  return ServerSetup{true, {}};
 }
 
 }  // namespace pgdba::deploy

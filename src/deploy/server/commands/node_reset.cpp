@@ -2,6 +2,7 @@
 // again. It changes nothing outside this machine.
 #include <fmt/format.h>
 
+#include "deploy/server/addresses.h"
 #include "deploy/server/etcd/membership.h"
 #include "deploy/server/keeper/pooler_keeper.h"
 #include "deploy/server/node_common.h"

@@ -1,6 +1,5 @@
 #include "deploy/server/join/join.h"
 
-#include <arpa/inet.h>
 #include <fmt/format.h>
 
 #include "base/text.h"
@@ -166,14 +165,6 @@ std::optional<std::string> problem_with_server_name(std::string_view name) {
   if (!letter(name.front()) || !letter(name.back()) ||
       !std::ranges::all_of(name, [&](char c) { return letter(c) || c == '-'; }))
     return "may contain only lower-case letters, digits and '-' (not first or last)";
-  return std::nullopt;
-}
-
-std::optional<std::string> problem_with_address(const std::string& address) {
-  in_addr four{};
-  if (::inet_pton(AF_INET, address.c_str(), &four) != 1) return "is not an IPv4 address";
-  const uint32_t number = ntohl(four.s_addr);
-  if (number == 0 || (number >> 24) == 127) return "is not reachable from other servers";
   return std::nullopt;
 }
 

@@ -70,9 +70,8 @@ Result<Admission> parse_admission(std::string_view text);
 std::optional<int> required_major_version(const Error& refusal);
 Result<void> check_major_version(const NodeFile& node, const JoinRequest& request);
 
-// Both values are written to certificates and files. Returns the problem, or nullopt if the value is valid.
+// The name is written to certificates and files. Returns the problem, or nullopt if it is valid.
 std::optional<std::string> problem_with_server_name(std::string_view name);
-std::optional<std::string> problem_with_address(const std::string& address);
 
 // The authority's certificate, once it is proved to be the token's. denied: it is another one.
 Task<Result<std::string>> fetch_authority(net::Loop& loop, Token token, BootTime deadline);

@@ -1,34 +1,15 @@
 #include "deploy/server/join/join_checks.h"
 
-#include <arpa/inet.h>
 #include <fmt/format.h>
-#include <netinet/in.h>
-#include <sys/socket.h>
 
 #include "base/text.h"
 #include "deploy/common/programs.h"
+#include "deploy/server/addresses.h"
 #include "os/files.h"
 
 namespace pgdba::deploy {
 
 namespace {
-
-// Connecting a UDP socket selects the route and sends nothing.
-Result<std::string> source_address_for(const std::string& destination) {
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_port = htons(kEtcdPeerPort);
-  if (::inet_pton(AF_INET, destination.c_str(), &address.sin_addr) != 1)
-    return fail(Errc::invalid, destination + ": not an IPv4 address");
-  const os::Fd fd(::socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0));
-  auto* generic = reinterpret_cast<sockaddr*>(&address);
-  socklen_t size = sizeof address;
-  if (!fd || ::connect(fd.get(), generic, size) != 0 || ::getsockname(fd.get(), generic, &size) != 0)
-    return os::fail_errno(Errc::unavailable, destination);
-  char text[INET_ADDRSTRLEN] = {};
-  ::inet_ntop(AF_INET, &address.sin_addr, text, sizeof text);
-  return std::string(text);
-}
 
 std::optional<std::pair<int64_t, int64_t>> major_and_minor(const std::string& version) {
   const auto parts = split(version, '.');

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <csignal>
 
+#include "deploy/server/addresses.h"
 #include "deploy/server/etcd/etcd_divergence.h"
 #include "deploy/server/etcd/etcd_files.h"
 #include "deploy/server/etcd/etcd_leader.h"
@@ -324,9 +325,9 @@ Task<void> Keeper::keep_list() {
   if (poolers && poolers->hosts != node_.poolers) note_servers(node_.servers, poolers->hosts);
 }
 
-Task<void> serve(net::Loop& loop, Keeper& keeper, net::HttpServer& server, int& code) {
+Task<void> serve(net::Loop& loop, Keeper& keeper, net::HttpServer& server, std::string host, int& code) {
   net::Signals signals(loop, {SIGTERM, SIGINT});
-  if (auto open = co_await server.listen("0.0.0.0", kJoinPort, loop.after(5s)); !open) {
+  if (auto open = co_await server.listen(host, kJoinPort, loop.after(5s)); !open) {
     log::error("keeper", "{}", open.error().text);
     code = 1;
     loop.stop();
@@ -378,7 +379,7 @@ int keeper_main(const std::string& cluster) {
     return keeper.answer(request, peer);
   });
   int code = 0;
-  loop.spawn(serve(loop, keeper, server, code), "keeper");
+  loop.spawn(serve(loop, keeper, server, wildcard_host(node->self.address), code), "keeper");
   loop.run();
   return code;
 }

@@ -6,6 +6,7 @@
 #include <thread>
 
 #include "deploy/common/host_services.h"
+#include "deploy/server/addresses.h"
 #include "deploy/server/server_deployment.h"
 #include "deploy/server/setup/setup.h"
 #include "net/log.h"
@@ -70,8 +71,8 @@ void survey_keepers(net::Loop& loop, const NodeFile& node, const std::vector<Ser
   }
 }
 
-Task<void> listen_for_programs(net::Loop& loop, net::HttpServer& server) {
-  const auto open = co_await server.listen("0.0.0.0", kJoinPort, loop.after(5s));
+Task<void> listen_for_programs(net::Loop& loop, net::HttpServer& server, std::string host) {
+  const auto open = co_await server.listen(host, kJoinPort, loop.after(5s));
   if (!open) log::warning("keeper", "other servers cannot restart the services of this host: {}", open.error().text);
 }
 
@@ -124,7 +125,7 @@ void start_programs_listener(const NodeFile& node) {
     options.tls->ca_file = node.authority_certificate();
     options.tls->client_certificate = net::TlsServerOptions::ClientCertificate::optional;
     net::HttpServer server(loop, options, std::bind_front(answer_programs, std::ref(loop), node));
-    loop.spawn(listen_for_programs(loop, server), "listener");
+    loop.spawn(listen_for_programs(loop, server, wildcard_host(node.self.address)), "listener");
     loop.run();
   }).detach();
 }

@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "deploy/common/programs.h"
 #include "deploy/config/monitoring.h"
+#include "deploy/server/addresses.h"
 #include "deploy/server/monitoring/monitor_login.h"
 #include "deploy/server/monitoring/state.h"
 #include "deploy/server/setup/setup.h"
@@ -59,7 +60,8 @@ Task<net::Response> relay_metrics(net::Loop& loop, std::shared_ptr<MetricsSource
 
 class MetricsRelay {
  public:
-  MetricsRelay(net::Loop& loop, const NodeFile& node, uint16_t port, uint16_t source_port) : loop_(loop), port_(port) {
+  MetricsRelay(net::Loop& loop, const NodeFile& node, uint16_t port, uint16_t source_port)
+      : loop_(loop), host_(wildcard_host(node.self.address)), port_(port) {
     source_->url = *net::parse_url(https("127.0.0.1", source_port) + "/metrics");
     source_->tls.ca_file = node.authority_certificate();
     source_->tls.cert_file = node.certificate();
@@ -81,13 +83,14 @@ class MetricsRelay {
                     [&loop = loop_, source = source_](const net::Request& request, const net::PeerAddress&) {
                       return relay_metrics(loop, source, request);
                     });
-    auto open = co_await server_->listen("0.0.0.0", port_, loop_.after(5s));
+    auto open = co_await server_->listen(host_, port_, loop_.after(5s));
     if (!open) server_.reset();
     co_return open;
   }
 
  private:
   net::Loop& loop_;
+  std::string host_;
   uint16_t port_;
   std::shared_ptr<MetricsSource> source_ = std::make_shared<MetricsSource>();
   std::optional<net::HttpServer> server_;

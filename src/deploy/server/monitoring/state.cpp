@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "deploy/server/addresses.h"
 #include "monitoring_texts.h"
 #include "os/files.h"
 #include "os/ports.h"
@@ -14,14 +15,14 @@ std::string monitoring_key(const NodeFile& node) {
   return fmt::format("/pgdba/{}/monitoring", node.cluster);
 }
 
-std::string pooler_metrics_line() {
-  return fmt::format("http_listen = 0.0.0.0:{}\n", kPoolerMetricsPort);
+std::string pooler_metrics_line(const NodeFile& node) {
+  return fmt::format("http_listen = {}:{}\n", wildcard_host(node.self.address), kPoolerMetricsPort);
 }
 
-std::string add_pooler_metrics(std::string ini) {
+std::string add_pooler_metrics(const NodeFile& node, std::string ini) {
   constexpr std::string_view kSection = "\n[pgbouncer]\n";
   const size_t at = ini.find(kSection);
-  if (at != std::string::npos) ini.insert(at + kSection.size(), pooler_metrics_line());
+  if (at != std::string::npos) ini.insert(at + kSection.size(), pooler_metrics_line(node));
   return ini;
 }
 
@@ -66,20 +67,20 @@ Result<bool> configure_pooler_metrics(const NodeFile& node) {
   if (node.self.role == Role::witness) return false;
   auto ini = os::read_file(node.pooler_ini());
   if (!ini) return std::unexpected(ini.error());
-  const std::string line = pooler_metrics_line();
+  const std::string line = pooler_metrics_line(node);
   const size_t at = ini->find(line);
   const bool enabled = monitoring_enabled(node);
   if (enabled == (at != std::string::npos)) return false;
   // A pooler does not start if it cannot bind this port.
   if (enabled && !os::port_is_free(kPoolerMetricsPort))
     return fail(Errc::unavailable, os::describe_holder(os::find_holder(kPoolerMetricsPort)));
-  const std::string changed = enabled ? add_pooler_metrics(*ini) : ini->erase(at, line.size());
+  const std::string changed = enabled ? add_pooler_metrics(node, *ini) : ini->erase(at, line.size());
   return os::write_atomic(node.pooler_ini(), changed).transform([] { return true; });
 }
 
 std::string keep_pooler_metrics(const NodeFile& node, std::string ini) {
-  if (os::read_file(node.pooler_ini()).value_or("").find(pooler_metrics_line()) == std::string::npos) return ini;
-  return add_pooler_metrics(std::move(ini));
+  if (os::read_file(node.pooler_ini()).value_or("").find(pooler_metrics_line(node)) == std::string::npos) return ini;
+  return add_pooler_metrics(node, std::move(ini));
 }
 
 }  // namespace pgdba::deploy

@@ -7,6 +7,7 @@
 #include "base/text.h"
 #include "deploy/common/programs.h"
 #include "deploy/config/node_files.h"
+#include "deploy/server/addresses.h"
 #include "wire/json_value.h"
 
 namespace pgdba::deploy {
@@ -64,9 +65,9 @@ std::string agent_endpoints(const NodeFile& node) {
 std::string agent_text(const NodeFile& node, const Secrets& secrets, bool first) {
   PatroniConfig config;
   config.name = node.self.name;
-  config.rest_listen = fmt::format("0.0.0.0:{}", kRestPort);
+  config.rest_listen = host_port(wildcard_host(node.self.address), kRestPort);
   config.rest_address = host_port(node.self.address, kRestPort);
-  config.postgres_listen = fmt::format("{},127.0.0.1:{}", node.self.address, kPostgresPort);
+  config.postgres_listen = fmt::format("{},127.0.0.1:{}", url_host(node.self.address), kPostgresPort);
   config.postgres_address = host_port(node.self.address, kPostgresPort);
   config.data_dir = node.data();
   config.bin_dir = node.bin_dir;

@@ -7,6 +7,7 @@
 
 #include "base/units.h"
 #include "deploy/common/rotation_files.h"
+#include "deploy/server/addresses.h"
 #include "deploy/server/join/join_requirements.h"
 #include "deploy/server/node_common.h"
 #include "net/log.h"
