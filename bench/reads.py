@@ -105,6 +105,8 @@ def measure(cluster: Cluster, workload: Workload, options: argparse.Namespace) -
     quota = None if workload.latency else options.cores / workload.servers
     baseline = ROUTING_OFF if workload.latency else PGBOUNCER
     rounds: dict[str, list[Round]] = {baseline: [], ROUTING_ON: []}
+    for system in rounds:  # opens the server connections, which takes many seconds within a quota
+        run_round(cluster, workload, system, None, argparse.Namespace(**{**vars(options), "seconds": 2}))
     for number in range(options.repeat):
         for system in sorted(rounds, reverse=number % 2 == 1):
             rounds[system].append(run_round(cluster, workload, system, quota, options))
