@@ -71,8 +71,8 @@ def run_round(cluster: Cluster, workload: Workload, system: str, quota: typing.O
     """One pgbench for each pooler; for the latency, only one client of the primary's. The clients log in before the quotas apply."""
     weights = {workload.read: 100 - workload.write_percent, "write": workload.write_percent}
     arguments = [f"--file={options.scripts}/{name}@{weight}" for name, weight in weights.items() if weight]
-    arguments += [f"--protocol={options.protocol}", f"--client={1 if workload.latency else options.clients}", "--progress=1", "--progress-timestamp",
-                  f"--time={options.seconds + DEADLINE}"]
+    clients = 1 if workload.latency else max(options.clients // workload.servers, 1)
+    arguments += [f"--protocol={options.protocol}", f"--client={clients}", "--progress=1", "--progress-timestamp", f"--time={options.seconds + DEADLINE}"]
 
     def counters() -> list[float]:
         return [cluster.replica_reads(), time.time(), idle_seconds(), *(each.used_seconds() for each in cluster.quotas)]
@@ -133,7 +133,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--only", type=workload_list, default=",".join(WORKLOADS), metavar="NAME,...", help="workloads (default: %(default)s)")
     add("--repeat", type=int, default=5, help="rounds (default: %(default)s)")
     add("--seconds", type=int, default=10, help="duration of a round for each system (default: %(default)s)")
-    add("--clients", type=int, default=16, help="clients of each pooler (default: %(default)s)")
+    add("--clients", type=int, default=48, help="clients of all poolers together (default: %(default)s)")
     add("--protocol", choices=("simple", "extended", "prepared"), default="simple", help="pgbench's query mode (default: %(default)s)")
     add("--cores", type=float, default=cores / 2, help="sum of the quotas (default: half of the cores)")
     add("--period", type=float, default=10, metavar="MS", help="period of the quotas (default: %(default)s)")
