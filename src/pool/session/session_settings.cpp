@@ -89,7 +89,8 @@ bool SessionSettings::apply(bool in_reset) {
   const std::string* here = find_setting(server_.parameters->own, kUnlisted);
   if (mark != nullptr && (here == nullptr || *here != *mark))
     client().parameters = space().without(client().parameters, kUnlisted);
-  if (pool().database->route == Route::replica)
+  // The client of a routed read returns to the primary, and needs all of its settings there.
+  if (pool().database->route == Route::replica && !client().visits_replica)
     client().parameters = space().without(client().parameters, "default_transaction_read_only");
   if (host().logs_debug()) [[unlikely]]
     log_changes(server_, *server_.parameters, *client().parameters);

@@ -137,6 +137,14 @@ def test_the_session_follows_a_routed_read_and_a_pipeline_returns_to_the_primary
         assert shop.counters()["replica"] > 1
 
 
+@pytest.mark.parametrize("options, statement", [("-c default_transaction_read_only=on", "select"), ("", "set default_transaction_read_only = on")])
+def test_a_session_stays_read_only_after_a_routed_read(shop, options, statement):
+    with shop.client(options=f"{OPTIONS} {options}") as client, shop.busy_primary():
+        client.sql(statement)
+        shop.wait_routed(client, query("select price from prices"))
+        assert client.sql("show transaction_read_only") == [("on",)]
+
+
 def test_a_routed_read_has_the_current_defaults_of_its_database(shop):
     shop.primary.sql("create schema other create view prices as select 2 as price")
     read, routing = query("select price from prices"), "-c pgdba.route_reads=on"
