@@ -17,6 +17,9 @@ from probe_servers import Servers
 from probe_settings import Settings, words_of
 from probe_up import UpCluster
 
+# Deliberate changes, each with its update step in CHANGELOG.md: the released behavior and its replacement.
+CHANGED = {"`node create --cluster {name}` ends with 3": "`node create --cluster {name}` ends with 0"}
+
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -45,7 +48,7 @@ def main():
         print(json.dumps(found, indent=1))
         return 0
     lost = [f"{section}: {item} ({path})" for path, record in records.items() for section, items in record.items()
-            for item in items if item not in found[section]]
+            for item in items if CHANGED.get(item, item) not in found[section]]
     print("\n".join(f"released, and missing now: {item}" for item in lost) or "everything that was released is there")
     return 1 if lost else 0
 

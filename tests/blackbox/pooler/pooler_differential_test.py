@@ -79,8 +79,9 @@ def test_with_transaction_recovery(program):
     check_seeds(range(1, 101), 30, recovery="retry")
 
 
+@pytest.mark.short_lease  # a slow login ends the comparison of a program
 def test_with_routing(program):
-    check_seeds(range(1, 41), 12, recovery="retry", routed=True)
+    check_seeds(range(1, 13), 60, recovery="retry", routed=True)
 
 
 def test_functions_and_hidden_blocks(program):

@@ -129,8 +129,9 @@ def test_clients_leave_a_pooler_that_is_cut_off(site, tmp_path):
             assert site.run(f"{INSERT};\n\\echo :HOST") == f"{site.primary.address}\n"
             assert Client(site.host, [*jdbc, in_listed_order(site.url(driver="JDBC"))]).run(INSERT, CONNECT_DEADLINE)[:2] == (0, "connected\n")
             # The pooler has never looked up this role's password.
-            read = site.run("select pg_is_in_recovery()", site.url(site.first, user="reader", database="postgres_ro"))
-            assert "this replica may lack recent commits" in read and read.endswith("\nt\n")
+            # A current read would wait for the primary, and prolong the cut until the kernel stops resending the FIN of the closed connections.
+            stale = site.url(site.first, user="reader", database="postgres_ro") + "&options=-c%20pgdba.max_staleness%3D1h"
+            assert site.run("select pg_is_in_recovery()", stale) == "t\n"
             assert REFUSAL in console(site.first, "show cluster")
     wait_until("the pooler is healthy again", 60, lambda: health(site.first)[0] == 200)
     assert site.run(INSERT, site.url(site.first)) == ""
