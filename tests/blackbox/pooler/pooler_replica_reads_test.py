@@ -125,6 +125,16 @@ def test_name_is_read_only_when_it_leads_to_the_primary(make_cluster):
         assert client.execute("table written").fetchall() == [(2,)]
 
 
+def assert_current_reads_continue_with_a_warning(cluster):
+    """The cluster has no primary, and NAME_ro has its default max_staleness."""
+    def psql(database, sql):
+        return subprocess.run([f"{BIN}/psql", "-XAtc", sql, cluster.pooled(database).conninfo()], capture_output=True, text=True, timeout=60, check=True)
+
+    psql("pgbouncer", "set failover_hold_timeout = 1")
+    read = psql("postgres_ro", "select pg_is_in_recovery()")
+    assert read.stdout == "t\n" and "this replica may lack recent commits" in read.stderr
+
+
 def test_a_client_of_the_lost_primary_does_not_hold_up_other_readers(make_cluster):
     cluster = make_cluster()
     cluster.up()
@@ -148,3 +158,4 @@ def test_a_client_of_the_lost_primary_does_not_hold_up_other_readers(make_cluste
                 assert value(newcomer, "select inet_server_port()") == survivor.port
             assert cluster.etcdctl("get", "--keys-only", lock).strip() == expected
             cluster.etcdctl("del", lock)
+    assert_current_reads_continue_with_a_warning(cluster)
