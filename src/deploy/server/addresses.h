@@ -17,7 +17,7 @@ bool is_ipv6(const std::string& address);
 // Also accepts brackets. Anything but an IP address is returned unchanged.
 std::string canonical_address(const std::string& text);
 std::optional<std::string> problem_with_address(const std::string& address);
-// The host on which the services of a server with this address listen. An IPv4 server opens no IPv6 port, which its
+// The host on which the REST API, the keeper and the metrics ports listen. On an IPv4 server they avoid IPv6, which its
 // firewall might not cover.
 const char* wildcard_host(const std::string& address);
 
