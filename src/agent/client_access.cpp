@@ -148,7 +148,9 @@ std::vector<std::string> ClientAccess::apply(std::string_view config_json, pg::F
 Task<net::Response> ClientAccess::answer(const net::Request& request, const net::PeerAddress& peer) {
   if (auto refusal = rest::refuse(request, peer, node_.settings().restapi, node_.cluster()))
     co_return std::move(*refusal);
-  wire::JsonValue out, poolers = wire::JsonValue::object();
+  wire::JsonValue out, poolers = wire::JsonValue::object(), pooler_settings = wire::JsonValue::object();
+  out.set("server_list", profile_.server_list);
+  out.set("bootstrap", wire::parse_json_value(node_.settings().bootstrap.dcs_json).value_or(wire::JsonValue::object()));
   out.set("generated", generated()).set("has_tls", profile_.tls);
   out.set("has_password", !node_.settings().restapi.username.empty()).set("container", api_access().container);
   const auto range = co_await store_.range_prefix(prefix_, dcs::Read::linearizable, loop_.after(2s));
@@ -159,8 +161,9 @@ Task<net::Response> ClientAccess::answer(const net::Request& request, const net:
       if (!entry.key.starts_with(pooler_prefix)) continue;
       const auto record = wire::parse_json_value(entry.value).value_or(wire::JsonValue());
       poolers.set(entry.key.substr(pooler_prefix.size()), record["config_revision"]);
+      pooler_settings.set(entry.key.substr(pooler_prefix.size()), record["settings"]);
     }
-    out.set("poolers", std::move(poolers));
+    out.set("poolers", std::move(poolers)).set("pooler_settings", std::move(pooler_settings));
   }
   co_return rest::json_response(wire::format_json_value(out, JsonStyle::compact));
 }

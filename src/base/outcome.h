@@ -18,6 +18,7 @@ enum class Exit {
   timed_out = 4,    // it was begun, its effect was not seen in time
   unreachable = 5,  // nobody answered
   partly = 6,       // some of it was done; the output says what
+  drift = 7,        // `cluster diff` found differences
 };
 
 struct Failure {

@@ -38,7 +38,7 @@ constexpr const char* kExamples =
     "  pgdba cluster connect --name prod --patroni-url http://db1:8008\n"
     "\n"
     "Exit codes: 0 success, 1 failure, 2 usage error, 3 refused as unsafe, 4 timed out, 5 unreachable, 6 partial success;\n"
-    "            status --check: 0, 1, 2, 3 as for a Nagios plugin.\n"
+    "            cluster diff: 7 drift; status --check: 0, 1, 2, 3 as for a Nagios plugin.\n"
     "`pgdba COMMAND --help` has examples for each command.";
 
 // CLI11's help without its notation for validators, negated flags and dependencies between options.

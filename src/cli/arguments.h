@@ -39,6 +39,7 @@ void add_config_tune(CLI::App& config, Parsed& parsed);
 void add_local_commands(CLI::App& app, Parsed& parsed);    // up down status doctor report env psql logs stop start kill freeze thaw
 void add_cluster_commands(CLI::App& app, Parsed& parsed);  // cluster …
 void add_upgrade_command(CLI::App& group, Parsed& parsed);
+void add_description_commands(CLI::App& group, Parsed& parsed);  // export, diff, apply
 void add_site_commands(CLI::App& group, Parsed& parsed);
 void add_rotate_passwords(CLI::App& group, Parsed& parsed);
 

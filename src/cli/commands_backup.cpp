@@ -53,7 +53,7 @@ void add_enable(CLI::App& group, Parsed& parsed) {
       "--encrypt,!--no-encrypt", [options](int64_t given) { options->encrypt = given > 0; },
       "Encrypt backups and WAL (default: yes for a bucket, no for a directory)");
   enable->add_option("--keep", options->keep, "Number of weekly full backups to keep, 1 to 9999 (default: 4)")
-      ->check(CLI::Range(1, 9999))
+      ->check(CLI::Range(1, ops::kMaxKeptBackups))
       ->type_name("N");
   enable->add_option("--every", options->every, "Time between scheduled backups, or never (default: 24h)")
       ->type_name("TIME");
@@ -63,7 +63,7 @@ void add_enable(CLI::App& group, Parsed& parsed) {
       ->add_option("--max-unarchived-wal,--most-waiting", options->most_waiting,
                    "Discard unarchived WAL beyond this size (default: only if the disk is about to fill)")
       ->transform(CLI::AsSizeValue(false).description(""))
-      ->check(CLI::Range(int64_t{64} << 20, int64_t{1} << 50).description(""))
+      ->check(CLI::Range(ops::kMinUnarchivedWal, int64_t{1} << 50).description(""))
       ->type_name("SIZE");
   enable->add_flag_function(
       "--clone,!--no-clone", [options](int64_t given) { options->clone = given > 0; },

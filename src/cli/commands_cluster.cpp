@@ -193,6 +193,7 @@ void add_config(CLI::App& group, Parsed& parsed) {
       "  pgdba cluster config set ttl=10 loop_wait=3\n"
       "  pgdba cluster config set postgresql.parameters.work_mem=8MB\n"
       "  pgdba cluster config set postgresql.parameters.work_mem=null\n"
+      "  pgdba cluster config set pooler.default_pool_size=50\n"
       "  pgdba cluster config set --file changes.yml --dry-run");
   add_config_tune(*config, parsed);
   config->allow_extras();
@@ -222,6 +223,7 @@ void add_cluster_commands(CLI::App& app, Parsed& parsed) {
   add_pause(*group, parsed, true);
   add_pause(*group, parsed, false);
   add_config(*group, parsed);
+  add_description_commands(*group, parsed);
   add_set_password(*group, parsed);
   add_rotate_passwords(*group, parsed);
   group->allow_extras();

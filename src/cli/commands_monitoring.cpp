@@ -11,7 +11,7 @@ namespace pgdba::cli {
 
 namespace {
 
-void print_scrape_config(const Terminal& terminal, const deploy::ScrapeConfig& config, const Done& done) {
+void print_scrape_config(const Terminal& terminal, const deploy::ScrapeConfig& config, const Done& done, bool changed) {
   wire::JsonValue out, targets;
   Table table({"JOB", "HOST", "URL"});
   for (const deploy::ScrapeTarget& target : config.targets) {
@@ -24,7 +24,7 @@ void print_scrape_config(const Terminal& terminal, const deploy::ScrapeConfig& c
         fmt::format("If Prometheus runs on another machine, copy {} and {} to it.", config.ca_file, config.rules_file));
     return;
   }
-  out.set("schema_version", 1).set("done", done.has_value()).set("targets", targets);
+  out.set("schema_version", 1).set("done", done.has_value()).set("changed", changed).set("targets", targets);
   out.set("ca_file", config.ca_file).set("rules_file", config.rules_file).set("prometheus_config", config.yaml);
   if (!done)
     out.set("exit", static_cast<int>(done.error().exit)).set("error", done.error().text).set("next", done.error().next);
@@ -33,16 +33,16 @@ void print_scrape_config(const Terminal& terminal, const deploy::ScrapeConfig& c
 
 template <bool enabled>
 Done change_monitoring(CommandContext& context, const deploy::NodeOptions& options) {
-  std::optional<deploy::ScrapeConfig> config;
-  Done done = deploy::set_monitoring(context, options, enabled, config);
-  if (config) print_scrape_config(context.terminal, *config, done);
+  deploy::MonitoringChange change;
+  Done done = deploy::set_monitoring(context, options, enabled, change);
+  if (change.config) print_scrape_config(context.terminal, *change.config, done, change.changed);
   return done;
 }
 
 Done show_scrape_config(CommandContext& context, const deploy::NodeOptions& options) {
   const auto config = deploy::scrape_config(options);
   if (!config) return std::unexpected(config.error());
-  print_scrape_config(context.terminal, *config, Exit::done);
+  print_scrape_config(context.terminal, *config, Exit::done, false);
   return Exit::done;
 }
 

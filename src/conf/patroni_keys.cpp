@@ -8,6 +8,7 @@
 
 #include "base/text.h"
 #include "conf/effective.h"
+#include "conf/pooler_cluster_settings.h"
 #include "model/postgres_settings.h"
 
 namespace pgdba::conf {
@@ -57,6 +58,7 @@ constexpr auto kKeys = std::to_array<PatroniKey>({
     {"postgresql.use_slots", Cluster, Works, ""},
     {"postgresql.clone_on_missing_wal", Cluster, Works,
      "pgdba extension: a member may clone itself again when no other member has the WAL that it needs"},
+    {"pooler", Cluster, Works, "pgdba extension: [settings of all poolers](configuration.md#pooler-settings)"},
     {"pgdba_tuning", Cluster, Works, "pgdba extension: the values that [automatic sizing](tuning.md) computed"},
     {"pgdba_access", Cluster, Works,
      "pgdba extension: [access rules](security.md#access-rules), TLS and `config_login`"},
@@ -174,7 +176,7 @@ constexpr auto kKeys = std::to_array<PatroniKey>({
     {"raft", File, None, "etcd only"},
 });
 
-constexpr std::string_view kParameters = "postgresql.parameters.";
+constexpr std::string_view kParameters = "postgresql.parameters.", kPoolerSection = "pooler.";
 
 // "a.b" is above "a.b.c" and "a.b" itself.
 bool covers(std::string_view above, std::string_view path) {
@@ -244,14 +246,14 @@ std::string standby_key_problem(const std::string& name) {
 }
 
 bool is_dynamic_section(std::string_view path) {
-  return path == kParameters.substr(0, kParameters.size() - 1) ||
-         std::ranges::any_of(kKeys, [&](const PatroniKey& key) {
+  return path == "postgresql.parameters" || path == "pooler" || std::ranges::any_of(kKeys, [&](const PatroniKey& key) {
            return key.in_cluster() && key.path != path && covers(path, key.path);
          });
 }
 
 std::string dynamic_key_slip(std::string_view path) {
   if (path.starts_with(kParameters)) return parameter_problem(path.substr(kParameters.size()));
+  if (path.starts_with(kPoolerSection)) return cluster_pooler_key_problem(path.substr(kPoolerSection.size()));
   for (const char* role : {"primary", "replica", "standby_leader"}) {
     const std::string prefix = fmt::format("postgresql.parameters_{}.", role);
     if (!path.starts_with(prefix)) continue;

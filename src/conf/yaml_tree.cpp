@@ -164,6 +164,7 @@ class Builder : public YAML::EventHandler {
       collect_merge(frame, std::move(value));
       return;
     }
+    value.key_line = frame.key_line;
     auto [place, fresh] = frame.places.emplace(frame.key, frame.node.map.size());
     if (fresh) {
       frame.node.map.push_back({frame.key, std::move(value)});

@@ -1,4 +1,4 @@
-// Private to conf/: YAML as a tree of plain values that know where they stand. The only file that sees yaml-cpp is
+// YAML as a tree of plain values that know where they stand. The only file that sees yaml-cpp is
 // yaml_tree.cpp; settings are read from this tree, whether a value came from a file or from a PATRONI_ variable.
 //
 // Plain scalars are resolved as PyYAML does (YAML 1.1): "on" is true, 010 is 8, "1:30" is 90, 1e5 is a text. Quoted
@@ -36,6 +36,7 @@ struct YamlNode {
   std::vector<Item> map;                      // in the order of the file, each key once
   std::shared_ptr<const std::string> source;  // file name; null: not known
   int line = 0;                               // from 1 on; 0: not known
+  int key_line = 0;                           // of the key that has this value
 
   [[nodiscard]] bool is_scalar() const { return kind != Kind::list && kind != Kind::map; }
   [[nodiscard]] bool is_null() const { return kind == Kind::null; }

@@ -17,7 +17,11 @@ struct ScrapeConfig {
 };
 
 Outcome<ScrapeConfig> scrape_config(const NodeOptions& options);
-// Waits until every target is up, or closed. `config` is set once monitoring is enabled, even if a target stays down.
-Done set_monitoring(Context& context, const NodeOptions& options, bool enabled, std::optional<ScrapeConfig>& config);
+struct MonitoringChange {
+  bool changed = false;
+  std::optional<ScrapeConfig> config;  // once monitoring is enabled, even if a target stays down
+};
+// Waits until every target is up, or closed.
+Done set_monitoring(Context& context, const NodeOptions& options, bool enabled, MonitoringChange& change);
 
 }  // namespace pgdba::deploy

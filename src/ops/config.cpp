@@ -2,8 +2,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <iostream>
-#include <iterator>
 
 #include "base/postgres_versions.h"
 #include "base/text.h"
@@ -15,10 +13,12 @@
 #include "ops/action.h"
 #include "ops/config_access.h"
 #include "ops/config_check.h"
+#include "ops/config_pooler.h"
 #include "ops/standby_cluster.h"
-#include "os/files.h"
+#include "ops/yaml_source.h"
 #include "wire/archive_settings.h"
 #include "wire/config_json.h"
+#include "wire/pooler_section.h"
 #include "wire/strict_default.h"
 #include "wire/tuning_record.h"
 
@@ -29,16 +29,9 @@ namespace {
 constexpr int kNewestPostgres = kNewestMajor * 10000;
 
 Outcome<std::string> read_document(const std::string& file) {
-  std::string text;
-  if (file == "-") {
-    text.assign(std::istreambuf_iterator<char>(std::cin), {});
-  } else {
-    os::ActAsCaller caller;
-    auto read = os::read_file(file);
-    if (!read) return std::unexpected(as_failure(read.error()));
-    text = std::move(*read);
-  }
-  auto json = conf::yaml_to_json({file == "-" ? "stdin" : file, text});  // JSON is YAML
+  const auto source = read_yaml_source(file);
+  if (!source) return std::unexpected(source.error());
+  auto json = conf::yaml_to_json(*source);  // JSON is YAML
   if (!json) return give_up(Exit::usage, json.error().text);
   return *json;
 }
@@ -248,10 +241,15 @@ Done config_set(Context& context, const ConfigOptions& options) {
   if (!patch) return std::unexpected(patch.error());
   auto patched = wire::patch_config(*current, *patch);
   if (!patched) return give_up(Exit::failed, patched.error().text);
+  const wire::JsonValue pooler = wire::parse_json_value(*patch).value_or(wire::JsonValue())[wire::kPoolerKey];
+  const bool poolers = !pooler.is_null() || wire::pooler_section(*current) != wire::pooler_section(patched->json);
+  if (auto valid = check_pooler_patch(action, pooler); !valid) return std::unexpected(valid.error());
+  const auto await_poolers_and_rules = [&] {
+    const auto rules = access ? await_access_rules(action) : Outcome<void>();
+    return rules && poolers ? await_pooler_settings(action, pooler) : rules;
+  };
   if (!patched->changed) {
-    if (access && !progress.dry_run()) {
-      if (auto applied = await_access_rules(action); !applied) return std::unexpected(applied.error());
-    }
+    if (auto applied = progress.dry_run() ? Outcome<void>() : await_poolers_and_rules(); !applied) return std::unexpected(applied.error());
     progress.say("the configuration already has these values; nothing was changed");
     if (progress.dry_run()) progress.plan("would change nothing\n");
     return Exit::done;
@@ -276,10 +274,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
     progress.plan("would change\n" + describe_changes(*changes));
     return Exit::done;
   }
-  progress.say("changes for all members:\n" +
-               std::string(trim(describe_changes(*changes)).empty()
-                               ? ""
-                               : describe_changes(*changes).substr(0, describe_changes(*changes).size() - 1)));
+  if (!options.part_of_plan) progress.say(trim("changes for all members:\n" + describe_changes(*changes)));
   if (auto sure = progress.confirm("Apply these changes?"); !sure) return std::unexpected(sure.error());
   auto answer = action.patch_config(*patch);
   if (!answer) return std::unexpected(answer.error());
@@ -301,9 +296,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   };
   if (!action.wait_until(in_force, context.loop.after(10s)))
     return give_up(Exit::failed, "the stored configuration differs from the submitted one", "pgdba cluster config show");
-  if (access) {
-    if (auto applied = await_access_rules(action); !applied) return std::unexpected(applied.error());
-  }
+  if (auto applied = await_poolers_and_rules(); !applied) return std::unexpected(applied.error());
   const Sight seen = changes_parameters(*changes) ? look_when_reloaded(action) : Sight();
   if (const auto behind = not_reloaded(action.before, seen); !behind.empty()) {
     const std::string text = fmt::format("the configuration is stored, but {} did not apply it in time", join(behind, ", "));
@@ -311,7 +304,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
     progress.warn(text);
   }
   progress.phase("configuration written; members apply the settings that PostgreSQL accepts");
-  warn_of_pending_restart(action, seen);
+  if (!options.part_of_plan) warn_of_pending_restart(action, seen);
   return await_role_change(action, *role_change).transform([] { return Exit::done; });
 }
 

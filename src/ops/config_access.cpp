@@ -7,6 +7,7 @@
 #include "base/text.h"
 #include "conf/access_rules.h"
 #include "doctor/tables.h"
+#include "ops/config_status.h"
 #include "wire/access_settings.h"
 #include "wire/config_json.h"
 
@@ -21,37 +22,8 @@ wire::JsonValue json_or_null(const std::string& text) {
   return wire::parse_json_value(text).value_or(wire::JsonValue());
 }
 
-// Null if the member runs Patroni.
-Outcome<wire::JsonValue> fetch_access_status(ClusterAction& action, const MemberSight& member) {
-  if (!member.status->pgdba) return wire::JsonValue();
-  auto response = action.send(member.endpoint, "POST", std::string(wire::kAccessStatus), "", kAccessStatusTimeout);
-  if (!response) return std::unexpected(response.error());
-  if (response->status != 200) return give_up(Exit::refused, client::message_of(*response), action.status_command());
-  return json_or_null(response->body);
-}
-
-struct AccessSupport {
-  wire::JsonValue status;            // of one member, if possible one that could read etcd
-  std::vector<std::string> patroni;  // the members that do not know pgdba_access
-};
-
-Outcome<AccessSupport> query_access_support(ClusterAction& action, const Sight& cluster) {
-  AccessSupport out;
-  for (const MemberSight& member : cluster.members) {
-    if (!member.status) continue;
-    auto status = fetch_access_status(action, member);
-    if (!status) return std::unexpected(status.error());
-    if (status->is_null()) {
-      out.patroni.push_back(member.name);
-    } else if (out.status["poolers"].is_null() || !out.status.boolean("generated")) {
-      out.status = std::move(*status);
-    }
-  }
-  return out;
-}
-
 // The running members and the poolers that are behind the stored configuration.
-std::vector<std::string> behind_stored_config(const Sight& cluster, const AccessSupport& support) {
+std::vector<std::string> behind_stored_config(const Sight& cluster, const ConfigStatus& support) {
   if (support.status.is_null()) return {};
   const int64_t stored = support.status.integer("config_revision", INT64_MAX);
   std::vector<std::string> out;
@@ -60,11 +32,7 @@ std::vector<std::string> behind_stored_config(const Sight& cluster, const Access
     if (member.status->state == model::PgState::running && member.status->pgdba->config_revision < stored)
       out.push_back(member.name);
   }
-  if (const auto* poolers = support.status["poolers"].as_object(); poolers && support.status.boolean("generated")) {
-    for (const auto& [name, revision] : *poolers) {
-      if (revision.as_integer().value_or(stored) < stored) out.push_back("pooler " + name);
-    }
-  }
+  if (support.status.boolean("generated")) out.append_range(support.poolers_behind());
   return out;
 }
 
@@ -91,7 +59,7 @@ bool affects_access(const std::string& current, const std::string& patch) {
 }
 
 Outcome<std::string> prepare_access_patch(ClusterAction& action, const std::string& current, const std::string& patch) {
-  const auto support = query_access_support(action, action.before);
+  const auto support = query_config_status(action, action.before);
   if (!support) return std::unexpected(support.error());
   const bool generated = support->status.boolean("generated");
   std::string result = generated ? enable_given_lists(patch) : patch;
@@ -121,7 +89,7 @@ Outcome<std::string> prepare_access_patch(ClusterAction& action, const std::stri
 }
 
 Outcome<void> await_access_rules(ClusterAction& action) {
-  Outcome<AccessSupport> support;
+  Outcome<ConfigStatus> support;
   std::vector<std::string> behind;
   const auto applied = [&](const Sight& cluster) {
     // A member that is slow to respond is still waited for.
@@ -131,7 +99,7 @@ Outcome<void> await_access_rules(ClusterAction& action) {
       if (member.status && (now == nullptr || !now->status)) behind.push_back(member.name);
     }
     if (!behind.empty()) return false;
-    support = query_access_support(action, cluster);
+    support = query_config_status(action, cluster);
     behind = support ? behind_stored_config(cluster, *support) : cluster.names();
     return behind.empty();
   };

@@ -63,6 +63,7 @@ struct ConfigOptions {
   std::vector<std::string> assignments;  // "ttl=5", "postgresql.parameters.work_mem=8MB", "x=null" removes
   std::string file;                      // a YAML or JSON document to merge in; "-": stdin
   bool force = false;                    // store settings that failed validation
+  bool part_of_plan = false;             // the caller shows the changes and the pending restarts
   double timeout_s = 30;
 };
 Done config_set(Context& context, const ConfigOptions& options);

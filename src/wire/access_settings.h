@@ -10,8 +10,9 @@
 namespace pgdba::wire {
 
 inline constexpr std::string_view kAccessKey = "pgdba_access";
-// POST returns `generated`, `has_tls`, `has_password`, `container`, the stored `config_revision`, and in `poolers` the
-// revision that each applies.
+// POST returns `generated`, `has_tls`, `has_password`, `container`, `server_list`, the member's bootstrap.dcs as
+// `bootstrap`, the stored `config_revision`, in `poolers` the revision that each applies, and in `pooler_settings` the
+// report of each (wire/pooler_section.h).
 inline constexpr std::string_view kAccessStatus = "/pgdba/config/access";
 
 // GET needs no login. It returns the parts of the configuration that `pgdba status` evaluates.

@@ -90,6 +90,16 @@ std::optional<bool> JsonValue::as_boolean() const {
   return value ? std::optional(*value) : std::nullopt;
 }
 
+const JsonValue::Object& JsonValue::entries() const {
+  static const Object kNone;
+  return as_object() != nullptr ? *as_object() : kNone;
+}
+
+const JsonValue::List& JsonValue::items() const {
+  static const List kNone;
+  return as_list() != nullptr ? *as_list() : kNone;
+}
+
 const JsonValue& JsonValue::operator[](std::string_view name) const {
   static const JsonValue nothing;
   const Object* object = as_object();

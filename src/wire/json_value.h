@@ -51,6 +51,10 @@ class JsonValue {
   [[nodiscard]] std::optional<int64_t> as_integer() const;  // a whole number that fits
   [[nodiscard]] std::optional<bool> as_boolean() const;
 
+  // For iteration; empty if this is of another kind.
+  [[nodiscard]] const Object& entries() const;
+  [[nodiscard]] const List& items() const;
+
   // The member of an object; a null value when there is none or this is no object.
   [[nodiscard]] const JsonValue& operator[](std::string_view name) const;
   // Adds or replaces; makes this an object.

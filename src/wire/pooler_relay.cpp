@@ -8,6 +8,7 @@
 #include "wire/cluster_view.h"
 #include "wire/drain_tag.h"
 #include "wire/keys.h"
+#include "wire/pooler_section.h"
 #include "wire/upgrade_json.h"
 
 namespace pgdba::wire {
@@ -29,6 +30,7 @@ std::string config_for_poolers(const model::DynamicConfig& config, std::string_v
     const size_t value = rule.find('=', std::min(rule.find("ldap"), rule.find("radius")));
     rules.add(value == std::string::npos ? rule : rule.substr(0, value) + "=withheld");
   }
+  if (!stored[kPoolerKey].is_null()) out.set(kPoolerKey, stored[kPoolerKey]);
   out.set(kAccessKey, stored[kAccessKey]).set("postgresql", JsonValue().set("pg_hba", rules));
   return format_json_value(out, JsonStyle::compact);
 }

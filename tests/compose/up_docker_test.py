@@ -14,6 +14,7 @@ import threading
 import pytest
 
 from harness.contract import check_contract
+from harness.description import Described, check_new_cluster_matches, describe_changed_cluster
 from harness.waiting import wait_until
 from stack import ETCDS, NODES, WRITE, Stack, docker, http, images, password, pgdba
 
@@ -264,6 +265,22 @@ def test_deployment_contract(cluster):
     leader = json.loads(pgdba(cluster, "status -o json").out)["leader"]
     replica = next(name for name in NODES if name != leader)
     check_contract(lambda *words: pgdba(cluster, shlex.join(words), code=None), "local-ha", "docker", replica, cluster.folder)
+
+
+def test_a_description_recreates_the_cluster(cluster):
+    described = Described(lambda *words: pgdba(cluster, shlex.join(words), code=None), cluster.folder)
+
+    def renew():
+        pgdba(cluster, "down --purge --delete-volume pgdba_backup --yes")
+        pgdba(cluster, "up")
+
+    renew()
+    pgdba(cluster, "backup enable --yes")
+    exported = describe_changed_cluster(described)
+    assert "\nbackup:" in exported
+    renew()
+    check_new_cluster_matches(described, exported)
+    renew()
 
 
 def test_down_keeps_data_and_purge_leaves_nothing(cluster):

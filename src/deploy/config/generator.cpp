@@ -32,26 +32,8 @@ JsonValue login_section(const PatroniConfig::Login& login, const std::optional<C
 
 JsonValue bootstrap_section(const BootstrapConfig& config) {
   if (!config.dcs.is_null()) return yaml_map({{"dcs", config.dcs}, {"delay", config.delay}});
-  JsonValue parameters, dcs, initdb;
-  parameters.set("wal_level", "replica").set("wal_log_hints", "on").set("hot_standby", "on");
-  parameters.set("password_encryption", "scram-sha-256");
-  parameters.set("log_timezone", "UTC").set("log_line_prefix", "%m [%p] %q%u@%d ").set("log_checkpoints", "on");
-  // The RPM packages of PostgreSQL enable it, and `pgdba logs` does not show its files.
-  if (!config.adopts) parameters.set("logging_collector", "off");
-  for (const auto& [name, value] : config.parameters) parameters.set(name, value);
-  if (const auto* tuned = config.tuning["postgresql"]["parameters"].as_object()) {
-    for (const auto& [name, value] : *tuned) parameters.set(name, value);
-  }
-  const int64_t interval = std::max<int64_t>(config.ttl / 3, 1);
-  dcs.set("ttl", config.ttl).set("loop_wait", interval).set("retry_timeout", interval);
-  if (config.replica_lease) dcs.set("failure_timeout", 1.5).set("sole_standby_timeout", 3);
-  dcs.set("maximum_lag_on_failover", 1048576);
-  dcs.set("synchronous_mode", config.synchronous_mode).set("synchronous_node_count", 1);
-  dcs.set(wire::kStrictKey, wire::strict_default_section());
-  dcs.set(wire::kAccessKey, yaml_map({{"pg_hba", true}, {"config_login", true}}));
-  dcs.set("postgresql", yaml_map({{"use_pg_rewind", true}, {"use_slots", true}, {"parameters", parameters}}));
-  if (const JsonValue& computed = config.tuning[wire::kTuningKey]; !computed.is_null())
-    dcs.set(wire::kTuningKey, computed);
+  const JsonValue dcs = initial_dynamic_config(config);
+  JsonValue initdb;
   initdb.add(yaml_map({{"encoding", "UTF8"}})).add(yaml_map({{"locale", kInitdbLocale}}));
   initdb.add(yaml_map({{"auth-host", "scram-sha-256"}})).add(yaml_map({{"auth-local", "scram-sha-256"}}));
   initdb.add("data-checksums");
@@ -86,6 +68,30 @@ JsonValue postgresql_section(const PatroniConfig& config, const std::optional<Co
 }
 
 }  // namespace
+
+JsonValue initial_dynamic_config(const BootstrapConfig& config) {
+  JsonValue parameters, dcs;
+  parameters.set("wal_level", "replica").set("wal_log_hints", "on").set("hot_standby", "on");
+  parameters.set("password_encryption", "scram-sha-256");
+  parameters.set("log_timezone", "UTC").set("log_line_prefix", "%m [%p] %q%u@%d ").set("log_checkpoints", "on");
+  // The RPM packages of PostgreSQL enable it, and `pgdba logs` does not show its files.
+  if (!config.adopts) parameters.set("logging_collector", "off");
+  for (const auto& [name, value] : config.parameters) parameters.set(name, value);
+  if (const auto* tuned = config.tuning["postgresql"]["parameters"].as_object()) {
+    for (const auto& [name, value] : *tuned) parameters.set(name, value);
+  }
+  const int64_t interval = std::max<int64_t>(config.ttl / 3, 1);
+  dcs.set("ttl", config.ttl).set("loop_wait", interval).set("retry_timeout", interval);
+  if (config.replica_lease) dcs.set("failure_timeout", 1.5).set("sole_standby_timeout", 3);
+  dcs.set("maximum_lag_on_failover", 1048576);
+  dcs.set("synchronous_mode", config.synchronous_mode).set("synchronous_node_count", 1);
+  dcs.set(wire::kStrictKey, wire::strict_default_section());
+  dcs.set(wire::kAccessKey, yaml_map({{"pg_hba", true}, {"config_login", true}}));
+  dcs.set("postgresql", yaml_map({{"use_pg_rewind", true}, {"use_slots", true}, {"parameters", parameters}}));
+  if (const JsonValue& computed = config.tuning[wire::kTuningKey]; !computed.is_null())
+    dcs.set(wire::kTuningKey, computed);
+  return dcs;
+}
 
 std::string generate_patroni_yaml(const CommonConfig& common, const PatroniConfig& config) {
   JsonValue log, restapi, etcd3, ctl, yaml;

@@ -67,6 +67,7 @@ struct PoolerIniConfig {
   std::string max_staleness;  // of NAME_ro
 };
 
+wire::JsonValue initial_dynamic_config(const BootstrapConfig& config);
 std::string generate_patroni_yaml(const CommonConfig& common, const PatroniConfig& config);
 std::string generate_pooler_ini(const CommonConfig& common, const PoolerIniConfig& config);
 

@@ -24,7 +24,10 @@ void replace_parameter(std::string& url, std::string_view from, std::string_view
 class AppCommand {
  public:
   AppCommand(Context& context, const AppOptions& options)
-      : context_(context), options_(options), session_(context.loop, from_seconds(options.timeout_s)) {}
+      : context_(context),
+        options_(options),
+        session_(context.loop, from_seconds(options.timeout_s)),
+        owner_password_(options.password) {}
 
   Outcome<AppAccess> create();
   Outcome<AppAccess> rotate();
@@ -39,6 +42,9 @@ class AppCommand {
   [[nodiscard]] Outcome<void> check_conflicts() const;
   [[nodiscard]] Outcome<void> check_not_locked() const;
   [[nodiscard]] AppRoleState state_of(bool read_only) const { return read_only ? app_.reader : app_.owner; }
+  [[nodiscard]] const Secret& given_password(bool read_only) const {
+    return read_only ? options_.reader_password : owner_password_;
+  }
   [[nodiscard]] AppLogin login_of(bool read_only) const;
   [[nodiscard]] std::string command(const char* verb, bool read_only) const;
   Result<void> connect_to_database(deploy::AdminSession& database, const AppState& app) const;
@@ -101,11 +107,7 @@ Outcome<void> AppCommand::read_password() {
 
 Outcome<void> AppCommand::choose_locale() {
   if (options_.locale.empty() && options_.icu_locale.empty()) return {};
-  locale_ = {.collate = options_.locale, .ctype = options_.locale};
-  if (!options_.icu_locale.empty()) {
-    locale_.provider = "icu";
-    locale_.provider_locale = options_.icu_locale;
-  }
+  locale_ = app_locale(options_.locale, options_.icu_locale);
   if (app_.database_owner.empty()) return check_locale(context_.loop, superuser_.members, locale_);
   const auto equal = database_has_locale(session_, app_.name, locale_);
   if (!equal) return std::unexpected(as_failure(equal.error(), action_->status_command()));
@@ -226,7 +228,8 @@ Result<std::string> AppCommand::repair(const AppLogin& login) {
 }
 
 Result<void> AppCommand::set_password(AppLogin& login) {
-  auto password = login.read_only || owner_password_.empty() ? deploy::generate_secret() : owner_password_;
+  const Secret& given = given_password(login.read_only);
+  auto password = given.empty() ? deploy::generate_secret() : given;
   if (!password) return std::unexpected(password.error());
   login.password = std::move(*password);
   const auto verifier = net::scram_verifier(login.password, login.role);
@@ -291,14 +294,11 @@ Outcome<AppAccess> AppCommand::create() {
       completion += complete_app_role_sql(login.role, login.read_only);
     }
   }
-  const auto add_option = [&](const std::string& statement) {
+  for (const std::string& statement : app_option_statements(app_, options_.createdb || app_.owner_creates_databases,
+                                                            options_.route_reads || app_.routes_reads)) {
     plan += fmt::format("would run {}\n", statement);
     completion += statement;
-  };
-  const std::string name = net::quote_identifier(app_.name);
-  if (options_.createdb && !app_.owner_creates_databases) add_option(fmt::format("ALTER ROLE {} CREATEDB;", name));
-  if (options_.route_reads && !app_.routes_reads)
-    add_option(fmt::format("ALTER DATABASE {} SET pgdba.route_reads = on;", name));
+  }
   if (context_.progress.dry_run()) {
     context_.progress.plan(plan.empty() ? "would change nothing\n" : plan);
     return AppAccess();
@@ -307,7 +307,9 @@ Outcome<AppAccess> AppCommand::create() {
   if (completion.empty()) return access;
   verify(access);
   if (auto done = session_.execute(completion); !done) return failure(done.error());
-  if (!owner_password_.empty()) access.logins.front().password = {};  // the caller has it, and logs must not
+  for (AppLogin& login : access.logins) {
+    if (!given_password(login.read_only).empty()) login.password = {};  // the caller has it, and logs must not
+  }
   return access;
 }
 
@@ -347,15 +349,12 @@ const char* AppCommand::judge(const AppState& app) const {
   if (app.owner == AppRoleState::incomplete || app.reader == AppRoleState::incomplete) return "incomplete";
   if (app.database_owner != app.name) return "no database";
   deploy::AdminSession database(context_.loop, from_seconds(options_.timeout_s));
-  auto repair =
-      connect_to_database(database, app).and_then([&] { return missing_app_privileges(database, app, false); });
-  if (repair && repair->statements.empty() && app.reader == AppRoleState::complete)
-    repair = missing_app_privileges(database, app, true);
+  const auto repair = connect_to_database(database, app).and_then([&] { return privilege_repairs(database, app); });
   if (!repair) {
     context_.progress.warn(fmt::format("could not check database {}: {}", app.name, repair.error().text));
     return "unknown";
   }
-  if (repair->statements.empty()) return "ready";
+  if (repair->empty()) return "ready";
   context_.progress.warn(
       fmt::format("{0} does not have the standard privileges; to compare: pgdba app create {0} --dry-run", app.name));
   return "privileges differ";

@@ -18,6 +18,7 @@ struct AppOptions {
   std::string name;
   bool read_only = false;  // create: also the read-only role; url, rotate: that role instead of the owner
   std::string locale, icu_locale, password_file;  // create
+  Secret password, reader_password;               // create, for new roles; empty: generate one
   bool createdb = false, route_reads = false;
   double timeout_s = 30;
 };

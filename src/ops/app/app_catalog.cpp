@@ -168,8 +168,30 @@ std::string open_app_database_sql(const AppState& app) {
   return fmt::format("ALTER DATABASE {} CONNECTION LIMIT -1", net::quote_identifier(app.name));
 }
 
+std::vector<std::string> app_option_statements(const AppState& app, bool createdb, bool route_reads) {
+  const std::string name = net::quote_identifier(app.name);
+  std::vector<std::string> out;
+  if (createdb != app.owner_creates_databases)
+    out.push_back(fmt::format("ALTER ROLE {} {};", name, createdb ? "CREATEDB" : "NOCREATEDB"));
+  if (route_reads != app.routes_reads)
+    out.push_back(fmt::format("ALTER DATABASE {} {};", name,
+                              route_reads ? "SET pgdba.route_reads = on" : "RESET pgdba.route_reads"));
+  return out;
+}
+
 Result<AppRepair> missing_app_privileges(deploy::AdminSession& database, const AppState& app, bool read_only) {
   return query_repair(database, app, read_only, read_only ? kMissingForReader : kMissingForOwner);
+}
+
+Result<std::vector<std::string>> privilege_repairs(deploy::AdminSession& database, const AppState& app) {
+  std::vector<std::string> out;
+  for (const bool read_only : {false, true}) {
+    if ((read_only ? app.reader : app.owner) != AppRoleState::complete) continue;
+    const auto repair = missing_app_privileges(database, app, read_only);
+    if (!repair) return std::unexpected(repair.error());
+    out.append_range(repair->statements);
+  }
+  return out;
 }
 
 Result<std::vector<std::string>> missing_object_privileges(deploy::AdminSession& database, const AppState& app,

@@ -35,6 +35,8 @@ std::string create_app_role_sql(const std::string& role, bool read_only);
 std::string complete_app_role_sql(const std::string& role, bool read_only);
 std::string create_app_database_sql(const std::string& name, const DatabaseLocale& locale);
 std::string open_app_database_sql(const AppState& app);
+// The statements that give the application exactly these options.
+std::vector<std::string> app_option_statements(const AppState& app, bool createdb, bool route_reads);
 
 // Kinds of objects are letters of pg_default_acl.defaclobjtype.
 inline constexpr std::string_view kAllObjectKinds = "nrS";
@@ -47,6 +49,8 @@ struct AppRepair {
 // What a role lacks in the privileges of the database and the schema public, and in the default privileges.
 // `database` is connected to the application's database.
 Result<AppRepair> missing_app_privileges(deploy::AdminSession& database, const AppState& app, bool read_only);
+// The same for the roles that are set up.
+Result<std::vector<std::string>> privilege_repairs(deploy::AdminSession& database, const AppState& app);
 // The statements that let the read-only role read the owner's other existing objects of these kinds.
 Result<std::vector<std::string>> missing_object_privileges(deploy::AdminSession& database, const AppState& app,
                                                            std::string_view kinds);

@@ -36,6 +36,11 @@ std::string DatabaseLocale::clauses() const {
   return out.empty() ? out : " TEMPLATE template0" + out;
 }
 
+DatabaseLocale app_locale(const std::string& locale, const std::string& icu_locale) {
+  return {
+      .collate = locale, .ctype = locale, .provider = icu_locale.empty() ? "" : "icu", .provider_locale = icu_locale};
+}
+
 std::string database_locale_query(const std::string& database) {
   return fmt::format(R"(SELECT pg_encoding_to_char(encoding) AS encoding, datcollate, datctype,
   CASE j->>'datlocprovider' WHEN 'i' THEN 'icu' WHEN 'b' THEN 'builtin' END AS provider,

@@ -19,6 +19,9 @@ struct DatabaseLocale {
   [[nodiscard]] std::string clauses() const;  // of CREATE DATABASE
 };
 
+// From the options of `app create`, which can be empty.
+DatabaseLocale app_locale(const std::string& locale, const std::string& icu_locale);
+
 // Returns one row with the fields of DatabaseLocale as columns, on every version. `database` is an SQL expression.
 std::string database_locale_query(const std::string& database);
 DatabaseLocale database_locale_of(const net::Rows& rows);

@@ -13,7 +13,7 @@ struct SuperuserAccess {
   deploy::Connections connections;
 };
 
-// Also removes libpq's variables from the environment, so call it once.
+// Also removes libpq's variables from the environment.
 Outcome<SuperuserAccess> find_superuser_access(const ClusterAction& action);
 Failure superuser_login_failure(const ClusterAction& action, Error error);
 

@@ -12,12 +12,17 @@
 
 namespace pgdba::ops {
 
+inline constexpr int kArchiveTimeout = 60;  // the seconds that the archive of an idle cluster may lack
+inline constexpr int kMaxKeptBackups = 9999;
+inline constexpr int64_t kMinUnarchivedWal = int64_t{64} << 20;
+
 struct RepositoryOptions {
   std::string repo;  // a directory or s3://bucket/prefix; empty: the cluster's own
   std::string endpoint, region, store_ca;
   std::string stanza;
-  std::string uri_style;    // "host", "path" or "auto"
-  std::string credentials;  // "keys" or "instance-role"
+  std::string uri_style;          // "host", "path" or "auto"
+  std::string credentials;        // "keys" or "instance-role"
+  Secret s3_key, s3_secret, key;  // empty: from the environment
 };
 
 struct BackupResult {
@@ -39,6 +44,8 @@ struct BackupOptions {
   std::optional<int> keep;
   std::string every, at;
   int64_t most_waiting = 0;
+  // Can refuse before anything is changed. `generates_key`: the encryption key would be shown only once.
+  std::function<Outcome<void>(bool restarts, bool generates_key)> approve = [](bool, bool) { return Outcome<void>(); };
   OnBackup on_backup;
 };
 Done backup_now(Context& context, const BackupOptions& options);

@@ -18,8 +18,6 @@ namespace pgdba::ops {
 
 namespace {
 
-constexpr int kArchiveTimeout = 60;  // so much the archive may lack of a quiet cluster
-
 // Archives nothing and is glad about it: archive_mode can only be switched off by a restart.
 constexpr const char* kNoArchive = "true";
 
@@ -275,7 +273,7 @@ Done backup_enable(Context& context, const BackupOptions& options) {
     return std::unexpected(primary.error());
   auto setup = plan_setup(context, options, *site);
   if (!setup) return std::unexpected(setup.error());
-  auto good = check_setup(*site, *setup);
+  auto good = check_setup(*site, *setup).and_then([&] { return options.approve(setup->restarts, setup->new_key); });
   if (good && setup->takes_over) good = keep_what_is_there(*site, setup->repository);
   if (!good) return std::unexpected(good.error());
   wire::BackupPlan& plan = setup->repository.plan;

@@ -32,27 +32,10 @@ std::string variable(const Deployment* deployment, const char* name) {
   return quoted ? value.substr(1, value.size() - 2) : value;
 }
 
-Outcome<std::string> tidy_place(std::string repo, const Deployment* deployment) {
-  if (repo.starts_with("s3://") && repo.size() > 5 && repo[5] != '/') {
-    while (repo.ends_with('/')) repo.pop_back();
-    return repo;
-  }
-  if (repo.empty() || repo.find("://") != std::string::npos)
-    return give_up(Exit::usage, "--repo must be set to a directory or to s3://bucket/prefix",
-                   "pgdba backup enable --repo /backup");
-  auto resolved = deployment != nullptr ? deployment->resolve_repository(repo) : os::real_path(repo);
-  if (!resolved) return resolved;
-  repo = *resolved;
-  if (auto problem = deploy::problem_with_root(repo))
-    return give_up(Exit::refused, fmt::format("{} {}", repo, *problem), "another --repo DIR");
-  return repo;
-}
-
 Outcome<void> name_store(const Progress& progress, const RepositoryOptions& options, const Deployment* deployment,
                          backup::Repository& out) {
-  std::string endpoint = first_of({options.endpoint, variable(deployment, "PGDBA_S3_ENDPOINT"), out.plan.endpoint});
-  if (endpoint.starts_with("https://")) endpoint.erase(0, endpoint.find("//") + 2);
-  if (endpoint.ends_with('/')) endpoint.pop_back();
+  const std::string endpoint =
+      normalize_endpoint(first_of({options.endpoint, variable(deployment, "PGDBA_S3_ENDPOINT"), out.plan.endpoint}));
   if (endpoint.find('/') != std::string::npos)
     return give_up(Exit::usage, "--endpoint must be HOST or HOST:PORT; pgBackRest supports S3 over TLS only");
   const std::string style = first_of({options.uri_style, variable(deployment, "PGDBA_S3_URI_STYLE")});
@@ -74,9 +57,10 @@ Outcome<void> name_store(const Progress& progress, const RepositoryOptions& opti
     out.keys.s3_key = out.keys.s3_secret = {};
     return {};
   }
-  for (const auto& [key, name, question] : {std::tuple{&out.keys.s3_key, "PGDBA_S3_KEY", "S3 access key: "},
-                                            {&out.keys.s3_secret, "PGDBA_S3_SECRET", "S3 secret key: "}}) {
-    *key = Secret(first_of({variable(deployment, name), key->reveal()}));
+  for (const auto& [key, given, name, question] :
+       {std::tuple{&out.keys.s3_key, &options.s3_key, "PGDBA_S3_KEY", "S3 access key: "},
+        {&out.keys.s3_secret, &options.s3_secret, "PGDBA_S3_SECRET", "S3 secret key: "}}) {
+    *key = Secret(first_of({given->reveal(), variable(deployment, name), key->reveal()}));
     if (key->empty()) *key = Secret(progress.ask(question, true).value_or(""));
     if (key->empty())
       return give_up(Exit::usage, "the S3 credentials are missing",
@@ -88,13 +72,35 @@ Outcome<void> name_store(const Progress& progress, const RepositoryOptions& opti
 
 }  // namespace
 
+std::string normalize_endpoint(std::string endpoint) {
+  if (endpoint.starts_with("https://")) endpoint.erase(0, endpoint.find("//") + 2);
+  if (endpoint.ends_with('/')) endpoint.pop_back();
+  return endpoint;
+}
+
+Outcome<std::string> normalize_repository(std::string repo, const Deployment* deployment) {
+  if (repo.starts_with("s3://") && repo.size() > 5 && repo[5] != '/') {
+    while (repo.ends_with('/')) repo.pop_back();
+    return repo;
+  }
+  if (repo.empty() || repo.find("://") != std::string::npos)
+    return give_up(Exit::usage, "--repo must be set to a directory or to s3://bucket/prefix",
+                   "pgdba backup enable --repo /backup");
+  auto resolved = deployment != nullptr ? deployment->resolve_repository(repo) : os::real_path(repo);
+  if (!resolved) return resolved;
+  repo = *resolved;
+  if (auto problem = deploy::problem_with_root(repo))
+    return give_up(Exit::refused, fmt::format("{} {}", repo, *problem), "another --repo DIR");
+  return repo;
+}
+
 Outcome<backup::Repository> name_repository(const Progress& progress, const RepositoryOptions& options,
                                             const Deployment* deployment,
                                             const std::optional<backup::Repository>& known) {
-  auto repo =
-      tidy_place(first_of({options.repo, variable(deployment, "PGDBA_BACKUP_REPO"), known ? known->plan.repo : "",
-                           deployment != nullptr ? deployment->backup_environment().default_repository : ""}),
-                 deployment);
+  auto repo = normalize_repository(
+      first_of({options.repo, variable(deployment, "PGDBA_BACKUP_REPO"), known ? known->plan.repo : "",
+                deployment != nullptr ? deployment->backup_environment().default_repository : ""}),
+      deployment);
   if (!repo) return std::unexpected(repo.error());
   backup::Repository out = known && known->plan.repo == *repo ? *known : backup::Repository();
   out.plan.repo = std::move(*repo);
@@ -102,7 +108,8 @@ Outcome<backup::Repository> name_repository(const Progress& progress, const Repo
   if (out.plan.stanza.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-") !=
       std::string::npos)
     return give_up(Exit::usage, "--stanza may contain only letters, digits, '_', '.' and '-'");
-  out.keys.cipher = Secret(first_of({variable(deployment, "PGDBA_BACKUP_KEY"), out.keys.cipher.reveal()}));
+  out.keys.cipher =
+      Secret(first_of({options.key.reveal(), variable(deployment, "PGDBA_BACKUP_KEY"), out.keys.cipher.reveal()}));
   if (out.plan.in_s3()) return name_store(progress, options, deployment, out).transform([&] { return out; });
   if (!first_of({options.endpoint, options.region, options.store_ca, options.uri_style, options.credentials}).empty())
     return give_up(Exit::usage,

@@ -11,6 +11,10 @@
 
 namespace pgdba::ops {
 
+// As a backup plan stores them.
+std::string normalize_endpoint(std::string endpoint);
+Outcome<std::string> normalize_repository(std::string repo, const Deployment* deployment);
+
 // `deployment`: nullptr if the cluster no longer exists. If the location is that of `known`, unspecified settings keep
 // their values.
 Outcome<backup::Repository> name_repository(const Progress& progress, const RepositoryOptions& options,

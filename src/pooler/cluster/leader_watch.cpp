@@ -84,7 +84,8 @@ struct LeaderWatch::Impl {
   // The policy stays in force while etcd has no configuration. `config set` waits for the reported revision.
   std::shared_ptr<const AccessPolicy> access;
   std::string config_json;
-  model::Revision config_revision = 0, reported_revision = 0;
+  model::Revision config_revision = 0, applied_revision = 0, reported_revision = 0;
+  wire::JsonValue reported_settings;
 
   std::optional<PrimaryProbe> probe;
   std::optional<LeaderQuery> query;
@@ -288,7 +289,12 @@ struct LeaderWatch::Impl {
     config_revision = view.config->mod;
     config_json = view.config_json;
     access = std::make_shared<const AccessPolicy>(config_json);
-    drain_news.notify();
+    options.configure(config_json);
+    // After the report that `configure` has posted, so that a revision is never written with an older report.
+    loop.post([this, revision = config_revision] {
+      applied_revision = revision;
+      drain_news.notify();
+    });
   }
 
   void tell() {
@@ -371,9 +377,10 @@ struct LeaderWatch::Impl {
 
   // Writes our key when what it says has changed. False: not known to be written.
   Task<bool> write(model::PoolerRecord wanted) {
-    const model::Revision revision = config_revision;
+    const model::Revision revision = applied_revision;
+    wire::JsonValue settings = options.published.report;
     wire::JsonValue value = wire::parse_json_value(wire::format_pooler(wanted)).value_or(wire::JsonValue());
-    value.set("config_revision", revision);
+    value.set("config_revision", revision).set("settings", settings);
     const auto result = co_await source->write(wire::format_json_value(value, JsonStyle::compact), record_mod);
     if (!result) co_return false;
     // If an earlier write was applied after all, or the key has expired, the next attempt has the right revision.
@@ -381,6 +388,7 @@ struct LeaderWatch::Impl {
     if (!result->written) co_return false;
     record = wanted;
     reported_revision = revision;
+    reported_settings = std::move(settings);
     options.registered();
     co_return true;
   }
@@ -430,7 +438,7 @@ struct LeaderWatch::Impl {
         if (drain_revision() != holding_for) continue;
       }
       wanted.state = static_cast<model::PoolerRecord::State>(part);
-      if (options.drain) wanted.drain_ms = std::max<int64_t>(1, std::chrono::duration_cast<std::chrono::milliseconds>(*options.drain).count());
+      if (const auto& drain = options.published.drain) wanted.drain_ms = std::max<int64_t>(1, to_ms(*drain));
       wanted.checks_lease = configured_failure_timeout() > Duration{} && query->reaches_leader();
       wanted.version = kVersion;
       wanted.clients = counted->clients;
@@ -439,7 +447,8 @@ struct LeaderWatch::Impl {
       // Counts get one try: a full etcd must not be asked fifty times a second for their sake.
       record.clients = wanted.clients;
       record.waiting = wanted.waiting;
-      if (recounted || reported_revision != config_revision || record.drain_ms != wanted.drain_ms || record.blocked_by != wanted.blocked_by ||
+      const bool reconfigured = reported_revision != applied_revision || reported_settings != options.published.report;
+      if (recounted || reconfigured || record.drain_ms != wanted.drain_ms || record.blocked_by != wanted.blocked_by ||
           record.checks_lease != wanted.checks_lease ||
           pool::must_write(record_mod, static_cast<pool::Part>(record.state), static_cast<uint64_t>(record.term), part,
                            static_cast<uint64_t>(wanted.term), holding_for)) {
@@ -499,9 +508,9 @@ void LeaderWatch::look() {
   impl_->loop.post([self = impl_.get()] { self->changed.notify(); });
 }
 
-void LeaderWatch::set_drain(std::optional<Duration> drain) {
-  impl_->loop.post([self = impl_.get(), drain] {
-    self->options.drain = drain;
+void LeaderWatch::publish(Published published) {
+  impl_->loop.post([self = impl_.get(), published = std::move(published)] {
+    self->options.published = published;
     self->drain_news.notify();
   });
 }

@@ -26,6 +26,7 @@
 #include "conf/pooler_settings.h"
 #include "pool/pools/server_limit.h"
 #include "pooler/cluster/server_contact.h"
+#include "wire/json_value.h"
 
 namespace pgdba::pooler {
 
@@ -73,6 +74,11 @@ struct ClusterNews {
 
 class LeaderWatch {
  public:
+  // What this pooler's key says about its settings.
+  struct Published {
+    std::optional<Duration> drain;  // switchover_drain_timeout where somebody has set it; else the agents decide
+    wire::JsonValue report;         // a wire::PoolerSettingsReport
+  };
   struct Options {
     std::vector<std::string> endpoints;
     std::string user;
@@ -81,7 +87,7 @@ class LeaderWatch {
     std::string scope;
     std::string name_space;
     int port = 0;            // that this process alone listens on; 0: others do, too
-    std::optional<Duration> drain;  // switchover_drain_timeout where somebody has set it; else the agents decide
+    Published published;
     // etcd's keys are of a format that we do not know, and nothing was done with them. Called on the watch's thread.
     std::function<void(const std::string& why)> refuse = [](const std::string&) {};
     // Describes the clients with a transaction in flight, and disconnects them if `terminate` is set. `answer` may be
@@ -91,6 +97,8 @@ class LeaderWatch {
     std::vector<std::string> agents = {};
     std::function<Secret()> agent_password = {};
     std::function<void()> registered = [] {};  // called on the watch's thread after each write of this pooler's key
+    // Called on the watch's thread with each new dynamic configuration, before `news`.
+    std::function<void(const std::string& config_json)> configure = [](const std::string&) {};
     AskContact ask_contact = [](ContactCheck, const std::shared_ptr<ServerContact>&) {};
   };
   struct Load {
@@ -110,8 +118,7 @@ class LeaderWatch {
   Result<void> start();
   // A worker has seen something odd (a server that went away, one that refuses to write): look at once.
   void look();
-  // From now on (Options::drain).
-  void set_drain(std::optional<Duration> drain);
+  void publish(Published published);  // replaces Options::published
 
  private:
   struct Impl;

@@ -89,6 +89,8 @@ std::expected<Loaded, LoadFailure> load_config(const std::string& path, const Lo
   loaded.config = std::move(reading.config);
   if (loaded.profile.generated) drop_generated_ignore_list(path, loaded.config);
   loaded.warnings = loaded.config.warnings;
+  loaded.cluster_settings = ClusterSettings(loaded.config, loaded.profile.generated ? path : "");
+  if (running != nullptr) loaded.warnings.append_range(loaded.cluster_settings.apply(running->cluster_settings.values(), loaded.config));
   std::vector<std::string>& of_entries = running == nullptr ? errors : loaded.warnings;
   of_entries.insert(of_entries.end(), reading.entry_errors.begin(), reading.entry_errors.end());
   if (running != nullptr) {

@@ -19,6 +19,7 @@
 #include "conf/userlist.h"
 #include "pool/connection/settings.h"
 #include "pooler/auth/rotating_logins.h"
+#include "pooler/config/cluster_settings.h"
 #include "pooler/config/tls.h"
 
 namespace pgdba::pooler {
@@ -34,6 +35,7 @@ FileMark mark_of(const std::string& path);  // all zero: it cannot be seen
 
 struct Loaded {
   conf::PoolerConfig config;
+  ClusterSettings cluster_settings;  // already applied to `config`
   conf::Userlist userlist;
   FileMark auth_mark;  // of auth_file, taken before it was read
   RotatingLogins rotating;

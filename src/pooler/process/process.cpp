@@ -297,6 +297,10 @@ void Process::say_up() {
   notify_systemd("READY=1");
 }
 
+LeaderWatch::Published Process::published_settings(const Loaded& loaded) {
+  return {drain_timeout(loaded.config), json_of(loaded.cluster_settings.report(loaded.config.settings))};
+}
+
 Result<void> Process::watch_cluster() {
   const conf::PoolerSettings settings = loaded()->config.settings;
   const auto news = [this, registers = settings.reads_cluster_keys()](const ClusterNews& now) {
@@ -334,7 +338,8 @@ Result<void> Process::watch_cluster() {
     options.name_space = settings.cluster_namespace;
     options.registered = [this] { follows_cluster_ = true; };
     options.port = inherited_.channel || settings.so_reuseport || settings.listen_addr.names.empty() ? 0 : settings.listen_port;
-    options.drain = drain_timeout(loaded()->config);
+    options.published = published_settings(*loaded());
+    options.configure = std::bind_front(&Process::follow_cluster_settings, this);
     options.refuse = [this](const std::string& why) {
       post([this, why] {
         ending_.code = die(why);

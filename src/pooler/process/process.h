@@ -80,6 +80,7 @@ class Process : public ProcessControl {
     std::unique_ptr<ApiWatch> api;
   };
 
+  static LeaderWatch::Published published_settings(const Loaded& loaded);
   Result<void> start();
   void make_workers(const std::shared_ptr<const Loaded>& loaded);
   Result<void> open_log();
@@ -93,6 +94,7 @@ class Process : public ProcessControl {
   void say_limits() const;
   void say_up();
   Result<void> apply(Loaded fresh);
+  void follow_cluster_settings(const std::string& config_json);
   void on_signal(int number);
   void pause(bool paused);
   void begin_shutdown(ShutdownMode mode);

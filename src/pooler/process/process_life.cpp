@@ -157,6 +157,7 @@ Result<std::string> Process::set(std::string_view key, std::string_view value) {
   Loaded fresh = *running;
   if (auto changed = conf::set_setting(fresh.config.settings, key, value); !changed) return std::unexpected(changed.error());
   fresh.config.set_at.insert_or_assign(std::string(key), "SET");
+  fresh.cluster_settings.set_locally(std::string(key));
   if (key.starts_with("auth_")) {
     if (std::vector<std::string> errors = load_auth_files(fresh); !errors.empty()) return fail(Errc::invalid, errors.front());
   }
@@ -179,6 +180,17 @@ Result<std::string> Process::set(std::string_view key, std::string_view value) {
   }
   forward({"SET", std::string(key), std::string(value)}, {});
   return notice;
+}
+
+// Runs on the watch's thread, before the workers receive the cluster's state and admit the first clients.
+void Process::follow_cluster_settings(const std::string& config_json) {
+  ClusterSettings::Values values = wire::pooler_section(config_json);
+  if (values == loaded()->cluster_settings.values()) return;
+  const std::lock_guard reloading(reloading_);
+  Loaded fresh = *loaded();
+  for (const std::string& warning : fresh.cluster_settings.apply(std::move(values), fresh.config)) log::warning("pooler", "{}", warning);
+  log::info("pooler", "applying the cluster's pooler settings");
+  (void)apply(std::move(fresh));
 }
 
 // The new configuration is in force. Called with reloading_ held. Fails if the log or http_listen cannot be opened, which is
@@ -211,7 +223,7 @@ Result<void> Process::apply(Loaded fresh) {
   resolver_.set_ttl(settings.dns_max_ttl, settings.dns_nxdomain_ttl);
   {
     std::lock_guard watching(watch_.mutex);
-    if (watch_.dcs != nullptr) watch_.dcs->set_drain(drain_timeout(shared->config));
+    if (watch_.dcs != nullptr) watch_.dcs->publish(published_settings(*shared));
   }
   on_every_worker([shared](Worker& worker, ClientDirectory& directory) {
     directory.reload(shared);

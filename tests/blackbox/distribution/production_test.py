@@ -3,11 +3,9 @@
 The test provides only the page's prerequisites: the account, SSH, the package, an S3 store and a mail server. The machines have no route out of their bridge,
 so apt installs from its cache."""
 import concurrent.futures
-import contextlib
 import email
 import email.policy
 import json
-import os
 import pathlib
 import re
 import shlex
@@ -18,16 +16,14 @@ import urllib.request
 import pytest
 
 from harness.backups import Store
-from harness.booted import ENVIRONMENT, LESSER, SPACES, Booted, packaging_lock, typed
-from harness.lan import Switch, network_of
+from harness.booted import ENVIRONMENT, LESSER, SPACES, typed
+from harness.lan import network_of
 from harness.manual import manual, production_steps
-from harness.packages import run
-from harness.tree import TOOL
+from harness.production import SERVERS, prepare_ssh, production_hosts, trust_local_certificates, upload
 from harness.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(2400)
 
-SERVERS = ("db1", "db2", "db3")
 MAIL_PASSWORD = "mail-secret"
 MAIL_SERVER = f"""
 import signal, ssl
@@ -41,35 +37,6 @@ signal.pause()
 """
 
 
-@packaging_lock()
-def download_packages(tree, package):
-    installs = re.findall(r"^sudo apt install (.*)", "".join(script for _, script in production_steps()), re.M)
-    script = "\n".join(f"apt-get install --download-only {words}" for words in [*installs, "-y --no-install-recommends openssh-server python3-aiosmtpd"])
-    tree = pathlib.Path(tree)
-    run(TOOL, "run", tree.name.removeprefix("debian-"), "--bind", package.parent, "--chdir", package.parent, "--", "sh", "-ec", script, seconds=900,
-        env={**os.environ, "PGDBA_TREES": str(tree.parent)})
-
-
-def upload(host, source, target):
-    with open(source, "rb") as content:
-        host.command("install", "-Dm644", "/dev/stdin", target, stdin=content)
-
-
-def prepare_account(host):
-    typed(host, """useradd -m -s /bin/bash dba; echo 'dba ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/dba
-        echo force-unsafe-io > /etc/dpkg/dpkg.cfg.d/fast
-        echo 'Acquire::http::Proxy "http://127.0.0.1:9"; Acquire::Retries "0";' > /etc/apt/apt.conf.d/99offline""")
-
-
-def prepare_ssh(client, server):
-    typed(server, "apt-get install -y --no-install-recommends openssh-server")
-    host_key = typed(server, "cat /etc/ssh/ssh_host_ed25519_key.pub").strip()
-    typed(client, f"""apt-get install -y --no-install-recommends openssh-client; runuser -u dba -- ssh-keygen -N '' -t ed25519 -f ~dba/.ssh/id_ed25519
-        echo '{server.address} {server.name}' >> /etc/hosts; echo '{server.name} {host_key}' > /etc/ssh/ssh_known_hosts""")
-    user_key = typed(client, "cat ~dba/.ssh/id_ed25519.pub")
-    typed(server, f"mkdir ~dba/.ssh; echo '{user_key}' > ~dba/.ssh/authorized_keys")
-
-
 def start_mail_server(host):
     typed(host, """apt-get install -y --no-install-recommends python3-aiosmtpd openssl
         echo '127.0.0.1 smtp.example.com' >> /etc/hosts; mkdir -p /usr/local/share/ca-certificates
@@ -79,11 +46,6 @@ def start_mail_server(host):
     host.command("systemd-run", "--unit=mail", "python3", "-c", MAIL_SERVER)
 
 
-def trust_local_certificates(host):
-    """Otherwise, the page's installation of ca-certificates does this."""
-    typed(host, "! command -v update-ca-certificates || update-ca-certificates")
-
-
 @pytest.fixture
 def store(disk_directory):
     return Store(disk_directory, host="s3.example.com")
@@ -91,29 +53,15 @@ def store(disk_directory):
 
 @pytest.fixture
 def hosts(packed, store):
-    package, tree = packed
-    download_packages(tree, package)
-    with contextlib.ExitStack() as stack:
-        switch = stack.enter_context(contextlib.closing(Switch()))
-        hosts = {name: stack.enter_context(contextlib.closing(Booted(switch, number, tree))) for number, name in enumerate([*SERVERS, "app"], 1)}
+    installs = re.findall(r"^sudo apt install (.*)", "".join(script for _, script in production_steps()), re.M)
+    with production_hosts(*packed, store, [*installs, "-y --no-install-recommends python3-aiosmtpd"]) as hosts:
         app = hosts["app"]
-        for host in hosts.values():
-            prepare_account(host)
-        prepare_ssh(app, hosts["db1"])
+        prepare_ssh(app, [hosts["db1"]])
         start_mail_server(app)
-        for option, value in (("-a", app.address), ("-p", "443")):
-            store.arguments[store.arguments.index(option) + 1] = value
-        with network_of(app):
-            stack.callback(store.start().kill)
-        wait_until("the S3 store and the mail server", 60, lambda: all(port in app.command("ss", "-Hltn").out for port in (":443 ", ":587 ")), every=1)
+        wait_until("the mail server", 60, lambda: ":587 " in app.command("ss", "-Hltn").out, every=1)
         for name in SERVERS:
-            upload(hosts[name], package, f"/home/dba/{package.name}")
-            upload(hosts[name], store.options[-1], "/usr/local/share/ca-certificates/s3.crt")
-            trust_local_certificates(hosts[name])
-            typed(hosts[name], f"echo '{app.address} s3.example.com' >> /etc/hosts")
+            upload(hosts[name], packed[0], f"/home/dba/{packed[0].name}")
         yield hosts
-        for host in hosts.values():
-            print(host.command("journalctl", "-u", "pgdba-*", "-u", "prometheus*", "-u", "mail", "-n", 40, code=None).out)
 
 
 class Reader:

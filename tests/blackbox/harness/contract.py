@@ -1,5 +1,6 @@
 """The contract of src/deploy/deployment.h: on every kind of cluster, a command works, or fails with a reason and the next command."""
 import json
+import pathlib
 
 UNSUPPORTED = {"managed": set(), "docker": set(), "server": {"kill", "freeze", "thaw", "down"},
                "external": {"psql", "env", "logs", "stop", "start", "kill", "freeze", "thaw", "down"}}
@@ -54,6 +55,10 @@ def check_contract(pgdba, name, kind, replica, directory):
 
     run("cluster config set", "max_timelines_history=17", "--yes")
     assert "max_timelines_history: 17" in run("cluster config show").out
+    if kind != "external":  # where it needs a superuser's password
+        pathlib.Path(directory, "cluster.yml").write_text(run("cluster export").out)
+        assert "max_timelines_history: 17" in pathlib.Path(directory, "cluster.yml").read_text()
+        run("cluster diff", f"{directory}/cluster.yml")
     run("cluster reload")
     for command, paused in (("cluster pause", True), ("cluster resume", False)):
         run(command)

@@ -1,4 +1,7 @@
 """Steps that apply to both deployments: roles, restarts, settings, applications and passwords."""
+import json
+import shlex
+
 from harness.rotation import accepts
 
 from .credentials import superuser_password
@@ -106,6 +109,18 @@ def apply_pending(life, choice, disturb):
 @step("cluster config set", seconds=0.5, while_paused=True)
 def config(life, choice):
     set_parameter(life, choice, "work_mem", f"{5 + choice}MB")
+
+
+@step("cluster apply", seconds=1, while_paused=True)
+def apply_file(life, choice):
+    machine, path, value = life.machine(choice), "/var/lib/cluster.yml", f"{5 + choice}MB"
+    sections = life.operator.run(machine, "cluster", "export", "-o", "json").json()
+    sections["parameters"]["work_mem"] = value
+    sections["pooler"]["server_idle_timeout"] = 500 + choice
+    life.transcript.command(machine.name, ("sh", "-c", f"echo {shlex.quote(json.dumps(sections))} > {path}"))
+    machine.path(path).write_text(json.dumps(sections))
+    life.operator.run_step(machine, "cluster", "apply", path, "--yes")
+    life.parameters["work_mem"] = value
 
 
 # The manual requires such a change on the second site first.

@@ -1,8 +1,8 @@
 """The commands that have no step. life_model_test.py compares these tables and the steps with the program's --help."""
 from .generator import KINDS
 
-READ_ONLY = {"app list", "app url", "backup list", "cluster config show", "cluster history", "cluster list", "cluster status", "doctor", "env", "logs",
-             "import status", "node list", "node monitoring config", "node status", "psql", "report", "status", "top", "ui"}
+READ_ONLY = {"app list", "app url", "backup list", "cluster config show", "cluster diff", "cluster export", "cluster history", "cluster list",
+             "cluster status", "doctor", "env", "logs", "import status", "node list", "node monitoring config", "node status", "psql", "report", "status", "top", "ui"}
 
 EXCLUDED = {
     "agent": "a service, which `up` and `node start` run",

@@ -21,7 +21,7 @@ struct LeaderWatchTest : ::testing::Test {
 
   std::unique_ptr<LeaderWatch> watch(std::optional<Duration> drain = std::nullopt) {
     LeaderWatch::Options options;
-    options.drain = drain;
+    options.published.drain = drain;
     options.endpoints = etcd.urls();
     options.scope = "x";
     options.name_space = "/service/";
@@ -99,9 +99,9 @@ TEST_F(LeaderWatchTest, its_key_says_how_long_transactions_may_go_on) {
     t.store = dcs::make_etcd_store(t.loop, std::move(options)).value();
     auto watch = t.watch(7500ms);
     EXPECT_EQ(co_await t.drain_ms(7500), 7500);
-    watch->set_drain(20s);
+    watch->publish({20s, {}});
     EXPECT_EQ(co_await t.drain_ms(20'000), 20'000);
-    watch->set_drain(std::nullopt);
+    watch->publish({});
     EXPECT_EQ(co_await t.drain_ms(0), 0);
   };
   EXPECT_TRUE(loop.run_blocking(body(*this), loop.after(40s)));

@@ -150,7 +150,7 @@ Outcome<ScrapeConfig> scrape_config(const NodeOptions& options) {
   return make_scrape_config(*node);
 }
 
-Done set_monitoring(Context& context, const NodeOptions& options, bool enabled, std::optional<ScrapeConfig>& config) {
+Done set_monitoring(Context& context, const NodeOptions& options, bool enabled, MonitoringChange& change) {
   auto node = find_monitored_node(options);
   if (!node) return std::unexpected(node.error());
   if (auto root = need_root(); !root) return std::unexpected(root.error());
@@ -181,7 +181,8 @@ Done set_monitoring(Context& context, const NodeOptions& options, bool enabled, 
   if (!published)
     return std::unexpected(as_failure(published.error(), "sudo pgdba node list --cluster " + node->cluster));
   context.progress.phase("stored the setting; waiting for all hosts to apply it");
-  if (enabled) config = make_scrape_config(*node);
+  change.changed = *published;
+  if (enabled) change.config = make_scrape_config(*node);
   return wait_for_scrape_targets(context, *node, enabled, context.loop.after(from_seconds(options.timeout_s)));
 }
 

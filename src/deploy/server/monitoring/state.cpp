@@ -33,11 +33,15 @@ Result<void> install_monitoring_file(const std::string& path, std::string_view t
 
 }  // namespace
 
-Task<Result<void>> publish_monitoring(dcs::Store& store, NodeFile node, bool enabled, BootTime deadline) {
+Task<Result<bool>> publish_monitoring(dcs::Store& store, NodeFile node, bool enabled, BootTime deadline) {
   dcs::Txn txn;
+  txn.then_ops.push_back(dcs::Op::range(monitoring_key(node)));
   txn.then_ops.push_back(dcs::Op::put(monitoring_key(node), enabled ? "on" : "off"));
   const auto done = co_await store.txn(std::move(txn), deadline);
-  co_return done.transform([](const auto&) {});
+  co_return done.transform([&](const auto& result) {
+    const auto& before = result.results.at(0).kvs;
+    return enabled != (!before.empty() && before.front().value == "on");
+  });
 }
 
 Task<Result<void>> fetch_monitoring(dcs::Store& store, NodeFile node, BootTime deadline) {

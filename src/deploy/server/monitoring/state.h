@@ -15,7 +15,8 @@ inline constexpr uint16_t kPoolerMetricsPort = 9127;
 inline constexpr uint16_t kPostgresMetricsPort = 9187;
 inline constexpr uint16_t kEtcdMetricsPort = 2381;
 
-Task<Result<void>> publish_monitoring(dcs::Store& store, NodeFile node, bool enabled, BootTime deadline);
+// Returns whether the setting changed.
+Task<Result<bool>> publish_monitoring(dcs::Store& store, NodeFile node, bool enabled, BootTime deadline);
 // Updates this host's copy. If etcd has lost the key, this restores it from the copy.
 Task<Result<void>> fetch_monitoring(dcs::Store& store, NodeFile node, BootTime deadline);
 

@@ -24,6 +24,23 @@ CommonConfig common_config(const NodeFile& node) {
   return {std::string(kWritten), node.cluster, hosts, {{node.authority_certificate(), node.certificate(), node.key()}}};
 }
 
+std::vector<std::string> variables_of(const Service& service) {
+  std::vector<std::string> out;
+  if (service.name != "etcd") return out;
+  for (const auto& [name, value] : etcd_variables()) out.push_back(fmt::format("{}={}", name, value));
+  return out;
+}
+
+std::string agent_endpoints(const NodeFile& node) {
+  std::vector<std::string> agents;
+  for (const Server& server : node.servers) {
+    if (server.has_data()) agents.push_back(host_port(server.address, kRestPort));
+  }
+  return "https://" + join(agents, ",");
+}
+
+}  // namespace
+
 // An adopted server keeps its higher limits and its logical WAL level.
 BootstrapConfig bootstrap_config(const NodeFile& node) {
   const auto adopted = [&](const char* name) { return node.adopted.contains(name) ? node.adopted.at(name) : ""; };
@@ -44,23 +61,6 @@ BootstrapConfig bootstrap_config(const NodeFile& node) {
   if (adopted("wal_level") == "logical") out.parameters.emplace_back("wal_level", "logical");
   return out;
 }
-
-std::vector<std::string> variables_of(const Service& service) {
-  std::vector<std::string> out;
-  if (service.name != "etcd") return out;
-  for (const auto& [name, value] : etcd_variables()) out.push_back(fmt::format("{}={}", name, value));
-  return out;
-}
-
-std::string agent_endpoints(const NodeFile& node) {
-  std::vector<std::string> agents;
-  for (const Server& server : node.servers) {
-    if (server.has_data()) agents.push_back(host_port(server.address, kRestPort));
-  }
-  return "https://" + join(agents, ",");
-}
-
-}  // namespace
 
 std::string agent_text(const NodeFile& node, const Secrets& secrets, bool first) {
   PatroniConfig config;

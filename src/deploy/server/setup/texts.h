@@ -13,6 +13,7 @@ namespace pgdba::deploy {
 
 inline constexpr const char* kLocale = kInitdbLocale;
 
+BootstrapConfig bootstrap_config(const NodeFile& node);
 // patroni.yml. `first`: this server may run initdb without waiting for a member that has data.
 std::string agent_text(const NodeFile& node, const Secrets& secrets, bool first);
 std::string pooler_text(const NodeFile& node);
