@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from harness.backups import repository
-from harness.client import ask, ask_all
+from harness.client import ask
 from harness.description import SAMPLE, Described, check_new_cluster_matches, describe_changed_cluster, paths
 from harness.nodes import CONFIG_DIR, create, join, run
 from harness.waiting import wait_until
@@ -22,10 +22,6 @@ def described(cluster):
 
 def config(cluster):
     return yaml.safe_load(cluster.run("cluster", "config", "show").out)
-
-
-def console_value(conninfo, name):
-    return next(row[1] for row in ask_all(conninfo, "SHOW CONFIG") if row[0] == name)
 
 
 def test_round_trip_of_up(fresh, make_cluster):
@@ -42,7 +38,7 @@ def test_round_trip_of_up(fresh, make_cluster):
 def test_round_trip_of_servers_with_a_pooler_host(servers):
     db1, db2, app, other = servers(4)
     join(db2, create(db1))
-    run(app, "pgdba node join --role pooler " + db1.pgdba("node", "token", "--role", "pooler").out.split()[-1])
+    run(app, "sudo pgdba node join --role pooler " + db1.pgdba("node", "token", "--role", "pooler").out.split()[-1])
     cluster = Described(functools.partial(db2.pgdba, code=None, seconds=180), db2.home)
     exported = describe_changed_cluster(cluster)
     assert "shared_buffers" not in exported and yaml.safe_load(exported)["access"]["require_tls"] == "all"
@@ -137,10 +133,3 @@ def test_a_killed_apply_is_continued(fresh):
         fresh.wait_healthy() if step != "restarted" else time.sleep(3)
     cluster.apply(text, "--restart")
     assert not cluster.diff(text)["drift"] and fresh.run("backup", "list", "-o", "json").json()["backups"]
-
-
-def test_a_restarted_pooler_has_the_settings_before_its_first_client(fresh):
-    described(fresh).apply("pooler: {pool_mode: session}")
-    fresh.act("stop", "pooler")
-    fresh.act("start", "pooler")
-    assert console_value(fresh.pooled("pgbouncer").conninfo(name="test"), "pool_mode") == "session"

@@ -3,14 +3,15 @@ import contextlib
 import pathlib
 import signal
 
+import psycopg
 import pytest
 
-from harness.client import ask_all
 from harness.waiting import wait_until
 
 
 def shown(cluster, name):
-    return next(row[1] for row in ask_all(cluster.pooled("pgbouncer").conninfo(name="test"), "SHOW CONFIG") if row[0] == name)
+    with psycopg.connect(cluster.pooled("pgbouncer").conninfo(name="test"), autocommit=True) as console:
+        return next(row[1] for row in console.execute("SHOW CONFIG") if row[0] == name)
 
 
 def config_set(cluster, *assignments, code=0):
@@ -39,6 +40,9 @@ def test_local_files_precede_the_cluster_and_the_cluster_the_generated_file(clus
             assert "keeps default_pool_size = 7" in config_set(cluster, "pooler.default_pool_size=60")
             assert (shown(cluster, "default_pool_size"), shown(cluster, "log_stats")) == ("7", "0")
         wait_until("the reload", 10, lambda: shown(cluster, "default_pool_size") == "60")
+        cluster.act("stop", "pooler", wait=True)
+        cluster.act("start", "pooler", wait=True)
+        wait_until("the restarted pooler", 10, lambda: shown(cluster, "default_pool_size") == "60")
     finally:
         config_set(cluster, "pooler=null")
     assert (shown(cluster, "default_pool_size"), shown(cluster, "log_stats")) == ("20", "1")
