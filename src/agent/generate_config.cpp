@@ -12,6 +12,7 @@
 
 #include "agent/config_commands.h"
 #include "agent/startup.h"
+#include "base/host_port.h"
 #include "base/text.h"
 #include "conf/effective.h"
 #include "net/pq.h"
@@ -178,9 +179,7 @@ JsonValue complete_draft(ConfigDraft draft) {
       hosts, [](const std::string& host) { return host != "localhost" && host != "::1" && !host.starts_with("127."); });
   const std::string listen = external != hosts.end() ? *external : hosts.front();
   const std::string host = listen == "*" || listen == "0.0.0.0" || listen == "::" ? hostname : listen;
-  for (std::string& each : hosts) {
-    if (each.find(':') != std::string::npos) each = "[" + each + "]";
-  }
+  for (std::string& each : hosts) each = url_host(each);
   if (const char* user = std::getenv("PATRONI_REPLICATION_USERNAME")) draft.replication_user = user;
   draft.pg_hba.add(
       fmt::format("host replication {} samenet {}", net::quote_identifier(draft.replication_user), draft.hba_method));

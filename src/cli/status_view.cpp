@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/host_port.h"
 #include "base/text.h"
 #include "cli/etcd_view.h"
 #include "cli/logical_view.h"
@@ -21,10 +22,9 @@ namespace {
 
 using wire::JsonValue;
 
-std::string host_port(const MemberSight& member) {
+std::string member_address(const MemberSight& member) {
   if (member.host.empty()) return "-";
-  std::string host = member.host.find(':') != std::string::npos ? "[" + member.host + "]" : member.host;
-  return member.port ? fmt::format("{}:{}", host, *member.port) : host;
+  return member.port ? host_port(member.host, *member.port) : url_host(member.host);
 }
 
 template <class T>
@@ -198,7 +198,7 @@ Table status_table(const Sight& sight) {
                        : member.lag_seconds ? (*member.lag_seconds == 0 ? "0" : human_seconds(*member.lag_seconds))
                                             : "-";
     std::vector<Table::Cell> row = {{member.name, leader ? Tint::bold : Tint::none, false},
-                                    {host_port(member)},
+                                    {member_address(member)},
                                     {member.role.value_or("-"), leader ? Tint::bold : Tint::none, false},
                                     {member.stalled() ? member.state + " (stalled)" : member.state, tint_of(member, leader), false},
                                     {shown(member.timeline), Tint::none, true},

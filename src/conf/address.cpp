@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "base/host_port.h"
 #include "base/text.h"
 
 namespace pgdba::conf {
@@ -32,8 +33,7 @@ std::optional<std::string_view> without_brackets(std::string_view host) {
 }  // namespace
 
 std::string format_address(const Address& address) {
-  bool brackets = address.host.find(':') != std::string::npos;
-  return fmt::format("{}{}{}:{}", brackets ? "[" : "", address.host, brackets ? "]" : "", address.port);
+  return host_port(address.host, address.port);
 }
 
 bool is_wildcard(std::string_view host) {

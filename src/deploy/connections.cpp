@@ -4,8 +4,8 @@
 
 #include <algorithm>
 
+#include "base/host_port.h"
 #include "base/text.h"
-#include "deploy/server/node_file.h"
 
 namespace pgdba::deploy {
 

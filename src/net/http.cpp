@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/base64.h"
+#include "base/host_port.h"
 #include "base/text.h"
 
 namespace pgdba::net {
@@ -48,8 +49,7 @@ std::string_view default_reason(int status) {
 }
 
 std::string Url::origin() const {
-  bool v6 = host.find(':') != std::string::npos;
-  return fmt::format("{}://{}{}{}:{}", tls ? "https" : "http", v6 ? "[" : "", host, v6 ? "]" : "", port);
+  return fmt::format("{}://{}", tls ? "https" : "http", host_port(host, port));
 }
 
 Result<Url> parse_url(std::string_view text) {

@@ -6,6 +6,7 @@
 #include <map>
 #include <optional>
 
+#include "base/host_port.h"
 #include "base/text.h"
 #include "net/http_parse.h"
 #include "net/stream.h"
@@ -15,9 +16,8 @@ namespace {
 
 std::string format_request(const Url& url, const Request& request, bool open_body) {
   Headers headers;
-  bool v6 = url.host.find(':') != std::string::npos;
   if (!find_header(request.headers, "Host")) {
-    headers.emplace_back("Host", fmt::format("{}{}{}:{}", v6 ? "[" : "", url.host, v6 ? "]" : "", url.port));
+    headers.emplace_back("Host", host_port(url.host, url.port));
   }
   for (const auto& header : request.headers) headers.push_back(header);
   if (open_body) {

@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/host_port.h"
 #include "base/text.h"
 #include "model/tags.h"
 #include "wire/flow_problems.h"
@@ -91,7 +92,7 @@ void add_replica_conditions(Sight& status) {
 model::Conditions reported_by(const Sight& status, const PgdbaStatus& own, bool isolated) {
   model::Conditions out = own.conditions;
   if (const MemberSight* leader = status.leader_sight(); leader != nullptr && own.cannot_reach_leader) {
-    const std::string address = fmt::format("{}:{}", leader->host, leader->port.value_or(5432));
+    const std::string address = host_port(leader->host, leader->port.value_or(5432));
     out.push_back(isolated ? condition("leader_isolated", leader->name, address)
                            : condition("leader_link_down", leader->name, address));
   }

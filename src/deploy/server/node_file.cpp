@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "deploy/server/addresses.h"
 #include "os/files.h"
 #include "pg/server/programs.h"
 
@@ -40,14 +39,6 @@ std::vector<Server> servers_of(const JsonValue& list) {
     for (const JsonValue& server : *servers) out.push_back(server_of(server));
   }
   return out;
-}
-
-std::string url_host(const std::string& address) {
-  return is_ipv6(address) ? "[" + address + "]" : address;
-}
-
-std::string host_port(const std::string& address, uint16_t port) {
-  return fmt::format("{}:{}", url_host(address), port);
 }
 
 std::string https(const std::string& address, uint16_t port) {

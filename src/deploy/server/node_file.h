@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "base/error.h"
+#include "base/host_port.h"
 #include "deploy/server/role.h"
 #include "wire/json_value.h"
 
@@ -81,8 +82,6 @@ inline constexpr const char* kStateRoot = "/var/lib/pgdba";
 
 // "https://10.0.0.1:2379", with brackets around an IPv6 address.
 std::string https(const std::string& address, uint16_t port);
-std::string host_port(const std::string& address, uint16_t port);
-std::string url_host(const std::string& address);
 
 std::string format_node_file(const NodeFile& node);
 Result<NodeFile> parse_node_file(std::string_view text, const std::string& path);

@@ -4,6 +4,7 @@
 
 #include <map>
 
+#include "base/host_port.h"
 #include "ops/diagnosis/ask_postgres.h"
 
 namespace pgdba::ops {
@@ -65,7 +66,7 @@ PooledClients read_pooled_clients(net::Loop& loop, const std::vector<net::PgTarg
 std::string client_address(const std::string& host, int64_t port) {
   if (host == "unix" || port < 0) return "local";
   if (host.empty()) return "";
-  return fmt::format("{}:{}", host.find(':') == std::string::npos ? host : "[" + host + "]", port);
+  return host_port(host, port);
 }
 
 }  // namespace pgdba::ops

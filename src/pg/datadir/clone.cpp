@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "base/host_port.h"
 #include "base/text.h"
 #include "net/log.h"
 #include "pg/datadir/job_steps.h"
@@ -45,7 +46,7 @@ class CloneJob {
     const auto address = parse_conn_url(conn_url);
     if (!address) co_return std::unexpected(address.error());
     source_ = *address;
-    origin_ = fmt::format("{}:{}", address->host, address->port);
+    origin_ = host_port(address->host, address->port);
     jobs::show(progress_, "querying the source");
     net::Loop& loop = server_.loop();
     auto answer = co_await fetch_history(server_, conn_url, std::min(deadline_, loop.after(5s)));

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "base/host_port.h"
 #include "base/postgres_versions.h"
 #include "base/text.h"
 #include "net/log.h"
@@ -422,7 +423,7 @@ Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progre
   show(progress, "pg_rewind --dry-run");
   if (auto possible = co_await rehearse_rewind(server, transfer, *answer, deadline); !possible) co_return possible;
   auto own = std::make_shared<std::vector<std::string>>();
-  std::function<Result<void>()> mark = [layout, own, why = fmt::format("a rewind to {}:{} was interrupted", source->host, source->port)]() -> Result<void> {
+  std::function<Result<void>()> mark = [layout, own, why = fmt::format("a rewind to {} was interrupted", host_port(source->host, source->port))]() -> Result<void> {
     auto folders = own_elsewhere(layout);
     if (!folders) return std::unexpected(folders.error());
     *own = std::move(*folders);

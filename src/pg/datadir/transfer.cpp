@@ -9,6 +9,7 @@
 #include <string_view>
 #include <utility>
 
+#include "base/host_port.h"
 #include "base/text.h"
 #include "os/activity.h"
 #include "os/files.h"
@@ -98,8 +99,8 @@ Task<Result<std::string>> run_transfer(net::Loop& loop, Transfer transfer, BootT
     const bool waits = co_await waits_outside_transfer(loop, transfer, child);
     if (!waits && !activity.poll()) {
       co_return fail(Errc::timeout,
-                     fmt::format("{} received no data from {}:{} for {} s and was stopped", name, transfer.source.host,
-                                 transfer.source.port, to_ms(transfer.stall_timeout) / 1000));
+                     fmt::format("{} received no data from {} for {} s and was stopped", name,
+                                 host_port(transfer.source.host, transfer.source.port), to_ms(transfer.stall_timeout) / 1000));
     }
     active_at = loop.now();
   }

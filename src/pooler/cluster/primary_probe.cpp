@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/host_port.h"
 #include "net/log.h"
 #include "net/port.h"
 #include "os/clock.h"
@@ -115,7 +116,7 @@ void PrimaryProbe::log_change(const pool::Reachability::Observation& round) cons
   if (unreachable()) {
     const std::string cause =
         round.leader == pool::LeaderStatus::known
-            ? fmt::format("no response from {} at {}:{}", leader_.name, leader_.host, leader_.port)
+            ? fmt::format("no response from {} at {}", leader_.name, host_port(leader_.host, leader_.port))
             : "etcd does not respond, and no agent confirms the leader";
     log::warning("pooler", "cannot reach the primary: {}; refusing clients so that they use another pooler", cause);
     return;

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 #include <netinet/in.h>
 
+#include "base/host_port.h"
 #include "net/log.h"
 #include "pool/login/client_login.h"
 
@@ -18,10 +19,6 @@ constexpr std::string_view kNewServer = "new connection to server";
 constexpr std::string_view kServerTls = "SSL established: ";
 constexpr std::string_view kClosing = "closing because: ";
 constexpr std::string_view kPoolerError = "pooler error: ";
-
-std::string host_port(const std::string& host, uint16_t port) {
-  return host.find(':') == std::string::npos ? fmt::format("{}:{}", host, port) : fmt::format("[{}]:{}", host, port);
-}
 
 std::string unix_peer(const Socket& socket, int port) {
   ucred who{};

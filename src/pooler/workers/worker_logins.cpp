@@ -4,6 +4,7 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
+#include "base/host_port.h"
 #include "os/identity.h"
 #include "pooler/auth/directory.h"
 #include "pooler/workers/limits.h"
@@ -21,12 +22,12 @@ std::string Worker::peer_text(const pool::Client& client) {
   if (peer.ss_family == AF_INET) {
     const auto& v4 = reinterpret_cast<const sockaddr_in&>(peer);
     ::inet_ntop(AF_INET, &v4.sin_addr, text, sizeof text);
-    return text + (":" + std::to_string(ntohs(v4.sin_port)));
+    return host_port(text, ntohs(v4.sin_port));
   }
   if (peer.ss_family == AF_INET6) {
     const auto& v6 = reinterpret_cast<const sockaddr_in6&>(peer);
     ::inet_ntop(AF_INET6, &v6.sin6_addr, text, sizeof text);
-    return "[" + std::string(text) + "]:" + std::to_string(ntohs(v6.sin6_port));
+    return host_port(text, ntohs(v6.sin6_port));
   }
   ucred who{};
   socklen_t length = sizeof who;
