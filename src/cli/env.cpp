@@ -26,7 +26,6 @@ std::string shell_quoted(std::string_view text) {
 Done env(CommandContext& context, const EnvOptions& options) {
   const auto found = deploy::find_deployment(context, options.target);
   if (!found) return std::unexpected(found.error());
-  const Target& target = (*found)->target();
   const auto connections = (*found)->connections();
   if (!connections) return std::unexpected(connections.error());
 
@@ -35,9 +34,9 @@ Done env(CommandContext& context, const EnvOptions& options) {
   const deploy::Urls urls = connections->urls();
   if (!urls.pooler.libpq.empty())
     add({{"PGDBA_POOLER_URL", urls.pooler.libpq}, {"PGDBA_POOLER_RO_URL", urls.pooler_ro}, {"PGDBA_POOLER_JDBC_URL", urls.pooler.jdbc}});
-  add({{"PGDBA_DIRECT_URL", urls.libpq}, {"PGDBA_DIRECT_JDBC_URL", urls.jdbc}, {"PGDBA_REST_URLS", join(target.endpoints(), ",")}});
+  add({{"PGDBA_DIRECT_URL", urls.libpq}, {"PGDBA_DIRECT_JDBC_URL", urls.jdbc}, {"PGDBA_REST_URLS", join((*found)->rest_urls(), ",")}});
   add(connections->extra_variables);
-  add(connections->libpq_variables());
+  add(connections->for_clients().libpq_variables());
   add({{"PGUSER", "postgres"}, {"PGDATABASE", "postgres"}, {"PGTARGETSESSIONATTRS", "read-write"}, {"PGCONNECT_TIMEOUT", "3"}});
   const Terminal& terminal = context.terminal;
   if (terminal.options().format == Format::json || terminal.options().format == Format::yaml) {
@@ -49,7 +48,7 @@ Done env(CommandContext& context, const EnvOptions& options) {
   }
   for (const auto& [name, value] : variables) terminal.data(fmt::format("export {}={}\n", name, shell_quoted(value)));
   if (terminal.tty_out())
-    terminal.say(fmt::format("# to set these variables, run:  eval \"$(pgdba env{})\"", target.flag()));
+    terminal.say(fmt::format("# to set these variables, run:  eval \"$(pgdba env{})\"", (*found)->target().flag()));
   return Exit::done;
 }
 

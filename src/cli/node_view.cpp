@@ -37,7 +37,7 @@ Done node_list(CommandContext& context, const deploy::NodeOptions& options) {
     const auto ends = parse_utc(server.certificate_ends);
     const bool old = ends && *ends < context.loop.wall_now() + kSoon;
     table.row({{server.name},
-               {server.address},
+               {human && server.dns_name ? *server.dns_name + " (" + server.address + ")" : server.address},
                {human && state == "none" ? "none (" + server.role + ")" : state, good ? Tint::good : Tint::bad},
                etcd_cell(context.terminal, node->quorum, server.name, server.etcd.value_or("-")),
                {server.authority ? "yes" : "no"},
@@ -48,7 +48,8 @@ Done node_list(CommandContext& context, const deploy::NodeOptions& options) {
         .set("postgresql", state)
         .set("etcd", server.etcd)
         .set("authority", server.authority);
-    list.add(one.set("certificate_ends", server.certificate_ends).set("role", server.role));
+    list.add(
+        one.set("certificate_ends", server.certificate_ends).set("role", server.role).set("dns_name", server.dns_name));
   }
   if (context.terminal.structured()) {
     wire::JsonValue out;
@@ -76,6 +77,7 @@ Done node_status(CommandContext& context, const deploy::NodeOptions& options) {
       .set("certificate_ends", utc(node->certificate_ends))
       .set("authority_ends", utc(node->authority_ends))
       .set("role", node->role);
+  if (node->dns_name || context.terminal.structured()) out.set("dns_name", node->dns_name);
   if (context.terminal.structured()) {
     context.terminal.show(out.set("etcd_quorum", etcd_quorum_json(node->quorum)));
     return Exit::done;

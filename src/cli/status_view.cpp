@@ -171,7 +171,7 @@ JsonValue status_json(const Deployment& deployment, const deploy::FullSight& ful
   }
   deploy::Urls urls = deployment.urls(sight);
   JsonValue links, rest = JsonValue::list();
-  for (const std::string& url : target.endpoints()) rest.add(url);
+  for (const std::string& url : deployment.rest_urls()) rest.add(url);
   links.set("psql", urls.psql.empty() ? JsonValue() : JsonValue(urls.psql))
       .set("libpq", urls.libpq.empty() ? JsonValue() : JsonValue(urls.libpq));
   links.set("jdbc", urls.jdbc.empty() ? JsonValue() : JsonValue(urls.jdbc)).set("rest", std::move(rest));

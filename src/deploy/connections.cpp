@@ -36,12 +36,27 @@ std::string tls_parameters(const net::PgTarget& target) {
 
 }  // namespace
 
+std::vector<net::PgTarget> with_dns_names(std::vector<net::PgTarget> targets, const DnsNames& names) {
+  const auto has_name = [&](const net::PgTarget& target) { return names.contains(target.host); };
+  if (std::ranges::none_of(targets, has_name)) return targets;
+  for (net::PgTarget& target : targets) {
+    if (has_name(target)) target.host = names.at(target.host);
+    if (!target.sslrootcert.empty()) target.sslmode = "verify-full";
+  }
+  return targets;
+}
+
+Connections Connections::for_clients() const {
+  return {with_dns_names(members, dns_names), with_dns_names(poolers, dns_names), extra_variables};
+}
+
 std::string application_url(const std::vector<net::PgTarget>& poolers) {
   const std::string parameters = tls_parameters(poolers.front()) + kLibpqConnectTimeout + kLibpqSocketTimeouts;
   return fmt::format("postgresql://USER@{}/DATABASE?{}", address_list(poolers), parameters.substr(1));
 }
 
 Urls Connections::urls(const std::string& user, const std::string& database) const {
+  if (!dns_names.empty()) return for_clients().urls(user, database);
   Urls out;
   if (members.empty()) return out;
   std::string libpq = tls_parameters(members.front());

@@ -1,6 +1,7 @@
 // How clients connect to the PostgreSQL servers and poolers of a cluster.
 #pragma once
 
+#include <map>
 #include <string>
 #include <utility>
 #include <vector>
@@ -10,6 +11,7 @@
 namespace pgdba::deploy {
 
 using Variables = std::vector<std::pair<std::string, std::string>>;
+using DnsNames = std::map<std::string, std::string>;  // by IP address
 
 // The superuser's connection to one member.
 struct ConnectionInfo {
@@ -35,10 +37,15 @@ struct Urls : Url {       // lists all nodes in one URL
 struct Connections {
   std::vector<net::PgTarget> members, poolers;  // as the superuser; all have the same passfile and TLS settings
   Variables extra_variables{};
+  DnsNames dns_names{};  // for what is printed; pgdba itself connects to the addresses
 
+  [[nodiscard]] Connections for_clients() const;  // with the DNS names in place of the addresses
   [[nodiscard]] Urls urls(const std::string& user = "postgres", const std::string& database = "postgres") const;
   [[nodiscard]] Variables libpq_variables() const;  // addresses, passfile and TLS; requires a member
 };
+
+// If a host is replaced, all targets with a CA get verify-full, so that a wrong DNS answer cannot redirect a client.
+[[nodiscard]] std::vector<net::PgTarget> with_dns_names(std::vector<net::PgTarget> targets, const DnsNames& names);
 
 // A libpq URL with timeouts, and with placeholders for the user and the database. Requires a pooler.
 [[nodiscard]] std::string application_url(const std::vector<net::PgTarget>& poolers);

@@ -1,5 +1,6 @@
 #include "deploy/deployment.h"
 
+#include "net/http.h"
 #include "os/files.h"
 
 namespace pgdba::deploy {
@@ -17,6 +18,18 @@ std::unique_ptr<client::WriteProbe> Deployment::start_write_probe(int first_majo
   auto probe = std::make_unique<client::WriteProbe>(found->poolers, found->members, first_major);
   probe->wait_acknowledged(3, 1s);
   return probe;
+}
+
+std::vector<std::string> Deployment::rest_urls() const {
+  const DnsNames names = dns_names();
+  std::vector<std::string> out = target().endpoints();
+  for (std::string& text : out) {
+    auto url = net::parse_url(text);
+    if (!url || !names.contains(url->host)) continue;
+    url->host = names.at(url->host);
+    text = url->origin();
+  }
+  return out;
 }
 
 Outcome<std::string> Deployment::resolve_repository(const std::string& directory) const {

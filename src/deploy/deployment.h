@@ -92,6 +92,8 @@ class Deployment {
 
   virtual Urls urls(const Sight& status) const = 0;  // as `status` shows them
   virtual Outcome<Connections> connections() const = 0;
+  virtual DnsNames dns_names() const { return {}; }
+  std::vector<std::string> rest_urls() const;  // for clients, with the DNS names
   virtual Outcome<PsqlLaunch> psql(Context& context) const = 0;
   virtual ConnectionInfo member_connection(const Sight& status, size_t index) const = 0;
   virtual Outcome<PasswordStore> password_store() const = 0;

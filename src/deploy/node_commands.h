@@ -16,19 +16,20 @@ class Deployment;
 struct NodeOptions {
   std::string cluster;  // may be left out where the server belongs to one only
   std::string name;     // of this server; empty: its host name
-  std::string address;  // that the others reach; empty: found out
+  std::string address;  // an IP address or a DNS name; empty: detected
   std::string pg_bin_dir;
   std::string data_dir;  // create: the data directory to adopt; empty: run initdb
   std::string token;     // join; create: of the first site
   std::string server;    // leave, replace: another server, which has failed
   int servers = 1;       // token: so many may join with it
   double timeout_s = 90;
-  bool allow_collation_mismatch = false;  // join
-  bool delete_data = false;               // reset
-  bool separate = false;                  // reset
-  bool require_tls = false;               // create
-  std::string role = "data";              // join, token
-  bool standby = false;                   // token: for a second site
+  bool allow_collation_mismatch = false;   // join
+  bool delete_data = false;                // reset
+  bool separate = false;                   // reset
+  bool require_tls = false;                // create
+  std::string role = "data";               // join, token
+  bool standby = false;                    // token: for a second site
+  std::vector<std::string> service_names;  // create, service-name
 };
 
 struct ServerSetup {
@@ -59,6 +60,7 @@ struct ServerList {
     bool authority = false;
     std::string certificate_ends;
     std::string role;
+    std::optional<std::string> dns_name;
   };
   std::string cluster;
   std::vector<Entry> servers;
@@ -74,6 +76,7 @@ struct ServerStatus {
   bool unfinished = false;  // `create` or `join` was interrupted
   EtcdQuorum quorum;
   std::string role;
+  std::optional<std::string> dns_name;
 };
 Outcome<ServerStatus> server_status(Context& context, const NodeOptions& options);
 

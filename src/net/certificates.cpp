@@ -81,12 +81,6 @@ Certificate begin_certificate(const std::string& name, EVP_PKEY* key, int days) 
   return good ? std::move(out) : Certificate{};
 }
 
-Result<std::string> to_pem(X509* certificate) {
-  const Bio out(BIO_new(BIO_s_mem()));
-  if (!out || PEM_write_bio_X509(out.get(), certificate) != 1) return openssl_error("cannot write a certificate");
-  return text_of(out);
-}
-
 // A name has at most 64 characters, a cluster's 40.
 Result<std::string> certify_authority(const std::string& cluster, EVP_PKEY* key) {
   const Certificate out = begin_certificate(std::string(kAuthorityName) + cluster, key, kAuthorityDays);
@@ -97,7 +91,7 @@ Result<std::string> certify_authority(const std::string& cluster, EVP_PKEY* key)
       X509_sign(out.get(), key, EVP_sha256()) == 0) {
     return openssl_error("cannot create the certificate authority");
   }
-  return to_pem(out.get());
+  return certificate_text(out.get());
 }
 
 std::string name_in(X509* certificate) {
@@ -175,14 +169,17 @@ bool is_due(std::string_view certificate, WallTime now) {
 }
 
 Result<std::string> sign_server(const Authority& authority, const std::string& public_key, const std::string& name,
-                                const std::string& address, int days, CertificateUse use) {
+                                const std::string& address, int days, CertificateUse use,
+                                const std::set<std::string>& more_names) {
   const Certificate issuer = read_certificate(authority.certificate);
   const Key signer = read_key(authority.key);
   const Key key(PEM_read_bio_PUBKEY(reader(public_key).get(), nullptr, nullptr, nullptr));
   if (!issuer || !signer) return openssl_error("cannot read the CA certificate and key");
   if (!key) return openssl_error("invalid public key");
   const Certificate out = begin_certificate(name, key.get(), days);
-  const std::string names = fmt::format("DNS:{},DNS:localhost,IP:{},IP:127.0.0.1", name, address);
+  std::string names;
+  for (const std::string& each : server_dns_names(name, more_names)) names += fmt::format("DNS:{},", each);
+  names += fmt::format("IP:{},IP:127.0.0.1", address);
   if (out && net::certificate_end(out.get()) > net::certificate_end(issuer.get()))
     X509_set1_notAfter(out.get(), X509_get0_notAfter(issuer.get()));
   if (!out || X509_set_issuer_name(out.get(), X509_get_subject_name(issuer.get())) != 1 ||
@@ -195,7 +192,34 @@ Result<std::string> sign_server(const Authority& authority, const std::string& p
       X509_sign(out.get(), signer.get(), EVP_sha256()) == 0) {
     return openssl_error("cannot sign a certificate for " + name);
   }
-  return to_pem(out.get());
+  return certificate_text(out.get());
+}
+
+std::set<std::string> server_dns_names(const std::string& name, std::set<std::string> more_names) {
+  more_names.insert({name, "localhost"});
+  return more_names;
+}
+
+Result<std::set<std::string>> dns_names_of(std::string_view certificate) {
+  const Certificate read = read_certificate(certificate);
+  if (!read) return openssl_error("invalid certificate");
+  const std::unique_ptr<GENERAL_NAMES, Deleter<GENERAL_NAMES, GENERAL_NAMES_free>> names(
+      static_cast<GENERAL_NAMES*>(X509_get_ext_d2i(read.get(), NID_subject_alt_name, nullptr, nullptr)));
+  std::set<std::string> out;
+  for (int i = 0; i < sk_GENERAL_NAME_num(names.get()); ++i) {
+    const GENERAL_NAME* name = sk_GENERAL_NAME_value(names.get(), i);
+    if (name->type != GEN_DNS) continue;
+    out.emplace(reinterpret_cast<const char*>(ASN1_STRING_get0_data(name->d.dNSName)),
+                static_cast<size_t>(ASN1_STRING_length(name->d.dNSName)));
+  }
+  return out;
+}
+
+Result<std::string> certificate_text(const X509* certificate) {
+  const Bio out(BIO_new(BIO_s_mem()));
+  if (!out || certificate == nullptr || PEM_write_bio_X509(out.get(), certificate) != 1)
+    return openssl_error("cannot write a certificate");
+  return text_of(out);
 }
 
 std::string sha256_hex(std::string_view bytes) {

@@ -3,6 +3,7 @@
 // Private keys are generated where they are used: a joining server sends its public key and receives a certificate.
 #pragma once
 
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -10,6 +11,8 @@
 #include "base/error.h"
 #include "base/secret.h"
 #include "base/time.h"
+
+struct x509_st;
 
 namespace pgdba::net {
 
@@ -30,10 +33,14 @@ enum class CertificateUse { server_and_client, server_only };
 Result<KeyPair> make_key_pair();
 Result<Authority> make_authority(const std::string& cluster);
 bool contains_authority(std::string_view bundle, const std::string& cluster);  // one from make_authority(), by its name
-// Valid for the name, the address, localhost and 127.0.0.1. It expires no later than the authority.
+// Valid for server_dns_names(), the address and 127.0.0.1. It expires no later than the authority.
 Result<std::string> sign_server(const Authority& authority, const std::string& public_key, const std::string& name,
                                 const std::string& address, int days = kServerDays,
-                                CertificateUse use = CertificateUse::server_and_client);
+                                CertificateUse use = CertificateUse::server_and_client,
+                                const std::set<std::string>& more_names = {});
+std::set<std::string> server_dns_names(const std::string& name, std::set<std::string> more_names);  // adds localhost
+Result<std::set<std::string>> dns_names_of(std::string_view certificate);
+Result<std::string> certificate_text(const x509_st* certificate);
 
 // The certificate's public key. Renewal keeps the key, so the key file and the certificate file always match.
 Result<std::string> public_key_of(std::string_view certificate);

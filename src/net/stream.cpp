@@ -238,6 +238,10 @@ bool Stream::peer_certificate_verified() const {
   return SSL_get_verify_result(handle) == X509_V_OK && SSL_get_verify_mode(handle) != SSL_VERIFY_NONE;
 }
 
+const X509* Stream::peer_certificate() const {
+  return impl_->tls ? SSL_get0_peer_certificate(impl_->tls->native_handle()) : nullptr;
+}
+
 void Stream::close() { impl_->close(); }
 
 }  // namespace pgdba::net

@@ -13,6 +13,8 @@
 #include "net/task.h"
 #include "net/tls.h"
 
+struct x509_st;
+
 namespace pgdba::net {
 
 class Stream {
@@ -41,6 +43,7 @@ class Stream {
   bool is_open() const;
   bool quiet() const;  // open, and neither bytes nor the end are waiting to be read
   bool peer_certificate_verified() const;
+  const x509_st* peer_certificate() const;  // null if there is none; owned by the stream
   void close();
 
   struct Impl;

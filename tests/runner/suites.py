@@ -91,8 +91,8 @@ REGULAR = {
 }
 
 LONG_OBSTACLES = {
-    **dict.fromkeys(("long-advice", "long-copies", "long-healing", "long-ipv6", "long-package", "long-progress", "long-reads", "long-released", "long-servers",
-                     "long-stress", "long-timeouts"), machine.lacks_root),
+    **dict.fromkeys(("long-advice", "long-copies", "long-healing", "long-ipv6", "long-names", "long-package", "long-progress", "long-reads", "long-released",
+                     "long-servers", "long-stress", "long-timeouts"), machine.lacks_root),
     **dict.fromkeys(("long-conda", "long-dist", "long-life", "long-upgrade"), lacks_root_or_micromamba),
     "long-import": machine.lacks_micromamba,
 }

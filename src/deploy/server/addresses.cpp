@@ -12,6 +12,7 @@
 #include <cstring>
 
 #include "base/text.h"
+#include "deploy/server/dns_names.h"
 #include "deploy/server/node_file.h"
 #include "os/files.h"
 
@@ -67,16 +68,42 @@ std::vector<std::string> interface_addresses(bool only_external) {
   return out;
 }
 
+// Returns the name of the family that remains.
+const char* keep_one_family(std::vector<std::string>& addresses, const std::string& peer) {
+  const bool ipv6 = peer.empty() ? std::ranges::all_of(addresses, is_ipv6) : is_ipv6(peer);
+  std::erase_if(addresses, [&](const std::string& address) { return is_ipv6(address) != ipv6; });
+  return ipv6 ? "IPv6" : "IPv4";
+}
+
 Outcome<std::string> default_address(std::vector<std::string> own, const std::string& peer) {
-  const bool ipv6 = peer.empty() ? std::ranges::all_of(own, is_ipv6) : is_ipv6(peer);
-  std::erase_if(own, [&](const std::string& address) { return is_ipv6(address) != ipv6; });
+  const std::string family = keep_one_family(own, peer);
   if (own.size() == 1) return own.front();
-  const char* family = ipv6 ? "IPv6 " : "IPv4 ";
   return give_up(Exit::usage,
                  own.empty() ? fmt::format("this machine has no {}address that other servers can reach",
-                                           peer.empty() ? "" : family)
+                                           peer.empty() ? "" : family + " ")
                              : "this machine has several addresses: " + join(own, ", "),
                  "the same command with --address set to an address that the other servers can reach");
+}
+
+std::string how_to_fix_name(const std::string& name) {
+  return fmt::format(
+      "getent ahosts {}   then correct DNS or /etc/hosts, or run the same command with --address set to an IP address",
+      name);
+}
+
+Outcome<OwnAddress> resolve_own_name(const std::string& requested, const std::vector<std::string>& own,
+                                     const std::string& peer) {
+  const std::string name = canonical_dns_name(requested);
+  if (problem_with_dns_name(name))
+    return give_up(Exit::usage, fmt::format("--address {} is not an IP address or a DNS name", requested),
+                   "the same command with an --address such as 10.0.0.1 or db1.example.com");
+  const auto resolved = addresses_of_name(name, 15s);
+  if (!resolved)
+    return give_up(Exit::usage, fmt::format("could not resolve {}: {}", name, resolved.error().text),
+                   how_to_fix_name(name));
+  return address_for_name(name, *resolved, own, peer).transform([&](const std::string& address) {
+    return OwnAddress{address, name};
+  });
 }
 
 }  // namespace
@@ -111,10 +138,33 @@ bool has_address(const std::string& address) {
   return all.empty() || std::ranges::contains(all, address);
 }
 
-Outcome<std::string> choose_address(const std::string& requested, const std::string& peer) {
+Outcome<std::string> address_for_name(const std::string& name, std::vector<std::string> resolved,
+                                      const std::vector<std::string>& own, const std::string& peer) {
+  const std::string all = join(resolved, ", ");
+  const auto refuse = [&](const std::string& reason) {
+    return give_up(Exit::usage, fmt::format("{} resolves to {}, {}", name, all, reason), how_to_fix_name(name));
+  };
+  // Debian maps the host's own name to 127.0.1.1.
+  std::erase_if(resolved, [](const std::string& address) { return problem_with_address(address).has_value(); });
+  if (resolved.empty()) return refuse("which other servers cannot reach");
+  const char* family = keep_one_family(resolved, peer);
+  if (resolved.empty()) return refuse(fmt::format("but the cluster uses {} addresses", family));
+  if (resolved.size() > 1) return refuse(fmt::format("but a server's name must have only one {} address", family));
+  if (!std::ranges::contains(own, resolved.front()))
+    return refuse("but this machine has " + (own.empty() ? "no external address" : join(own, ", ")));
+  return resolved.front();
+}
+
+std::string describe_address(const std::string& address, const std::string& dns_name) {
+  return dns_name.empty() ? address : fmt::format("{} ({})", dns_name, address);
+}
+
+Outcome<OwnAddress> choose_address(const std::string& requested, const std::string& peer) {
   const auto own = external_addresses();
-  if (requested.empty()) return default_address(own, peer);
-  std::string address = canonical_address(requested);
+  if (requested.empty())
+    return default_address(own, peer).transform([](const std::string& only) { return OwnAddress{only}; });
+  const std::string address = canonical_address(requested);
+  if (!socket_address(address)) return resolve_own_name(requested, own, peer);
   if (auto problem = problem_with_address(address))
     return give_up(Exit::usage, fmt::format("--address {} {}", requested, *problem));
   if (!std::ranges::contains(own, address))
@@ -125,7 +175,7 @@ Outcome<std::string> choose_address(const std::string& requested, const std::str
         Exit::usage,
         fmt::format("the cluster uses {} addresses, but {} is not one", is_ipv6(peer) ? "IPv6" : "IPv4", address),
         "the same command without --address");
-  return address;
+  return OwnAddress{address};
 }
 
 bool can_listen(const std::string& address, uint16_t port) {

@@ -24,9 +24,20 @@ const char* wildcard_host(const std::string& address);
 // Those that other machines could reach, which excludes the bridges of containers.
 std::vector<std::string> external_addresses();
 bool has_address(const std::string& address);  // also true if the addresses cannot be listed
-// `requested` if this machine has that address. The default is its only external address in the family of `peer`, or
-// without a peer in IPv4 if it has that.
-Outcome<std::string> choose_address(const std::string& requested, const std::string& peer);
+
+struct OwnAddress {
+  std::string address;
+  std::string dns_name = {};  // empty unless one was requested
+};
+// `requested` is an address of this machine, or a DNS name that resolves to one. The default is its only external
+// address. Of several families, that of `peer` is chosen, or IPv4 if there is no peer.
+Outcome<OwnAddress> choose_address(const std::string& requested, const std::string& peer);
+// The one address among `resolved` by which other machines reach this one, which has the addresses `own`.
+Outcome<std::string> address_for_name(const std::string& name, std::vector<std::string> resolved,
+                                      const std::vector<std::string>& own, const std::string& peer);
+// "db1.example.com (10.0.0.1)", or only the address.
+std::string describe_address(const std::string& address, const std::string& dns_name);
+
 bool can_listen(const std::string& address, uint16_t port);
 Result<std::string> source_address_for(const std::string& destination);
 

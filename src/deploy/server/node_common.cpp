@@ -117,7 +117,8 @@ Outcome<NodeFile> plan_node(const NodeOptions& options, const std::string& clust
                    "the same command with --name db1");
   const auto address = choose_address(options.address, token != nullptr ? token->address : "");
   if (!address) return std::unexpected(address.error());
-  node.self.address = *address;
+  node.self.address = address->address;
+  node.self.dns_name = address->dns_name;
   node.self.role = parse_role(options.role).value_or(Role::data);
   if (node.self.role == Role::witness) {
     const auto program = find_etcd();
@@ -283,7 +284,7 @@ void print_connection(const Context& context, const NodeFile& node) {
     if (server.has_data()) poolers.push_back(superuser_at(node, server.address, kPoolerPort));
   }
   if (node.self.role == Role::pooler) poolers = {superuser_at(node, "127.0.0.1", kPoolerPort)};
-  context.progress.say("applications: " + application_url(poolers));
+  context.progress.say("applications: " + application_url(with_dns_names(poolers, node.dns_names())));
   context.progress.say("this URL is for libpq; for JDBC, pgx and node-postgres, see docs/connect.md");
   if (!node.self.has_data()) return;
   context.progress.say(fmt::format("superuser: sudo -u postgres PGPASSFILE={} psql -h 127.0.0.1 -p {} postgres",

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <functional>
+#include <set>
 #include <string>
 
 #include "client/target.h"
@@ -74,6 +75,11 @@ bool is_set_up(const std::string& cluster);  // `create` or `join` has finished 
 // Refuses arguments that do not describe this server. An expired token is accepted.
 Outcome<ServerSetup> confirm_setup(Context& context, const NodeOptions& options, const std::string& cluster,
                                    const Token* token, TokenUse use);
+
+// node_service_names.cpp
+// Waits until the pooler of each host in `pending` presents these names in a TLS handshake. The others remain there.
+Outcome<void> confirm_service_names(Context& context, const NodeFile& node, std::vector<Server>& pending,
+                                    const std::set<std::string>& names, BootTime deadline);
 
 // node_pooler.cpp
 Done verify_pooler_host(Context& context, const NodeFile& node, BootTime deadline);

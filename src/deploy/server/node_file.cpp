@@ -14,6 +14,7 @@ using wire::JsonValue;
 JsonValue json_of(const Server& server) {
   JsonValue out;
   if (!server.has_data()) out.set("role", role_name(server.role));
+  if (!server.dns_name.empty()) out.set("dns_name", server.dns_name);
   return out.set("name", server.name)
       .set("address", server.address)
       .set("etcd", server.etcd)
@@ -24,7 +25,8 @@ JsonValue json_of(const Server& server) {
 Server server_of(const JsonValue& value) {
   return {
       value.text("name"),         value.text("address"),          value.boolean("etcd"),
-      value.boolean("authority"), value.text("certificate_ends"), parse_role(value.text("role")).value_or(Role::data)};
+      value.boolean("authority"), value.text("certificate_ends"), parse_role(value.text("role")).value_or(Role::data),
+      value.text("dns_name")};
 }
 
 JsonValue json_of(const std::vector<Server>& servers) {
@@ -57,6 +59,14 @@ std::vector<std::string> NodeFile::etcd_urls() const {
   if (self.etcd) out.push_back(https(self.address, kEtcdPort));
   for (const Server& server : servers) {
     if (server.etcd && server.name != self.name) out.push_back(https(server.address, kEtcdPort));
+  }
+  return out;
+}
+
+std::map<std::string, std::string> NodeFile::dns_names() const {
+  std::map<std::string, std::string> out;
+  for (const Server& server : servers) {
+    if (!server.dns_name.empty()) out[server.address] = server.dns_name;
   }
   return out;
 }

@@ -37,6 +37,8 @@ struct Server {
   bool authority = false;        // has the authority's key, and can therefore admit servers
   std::string certificate_ends;  // in UTC
   Role role = Role::data;
+  std::string dns_name = {};  // for clients only (dns_names.h); empty: none
+  [[nodiscard]] const std::string& client_host() const { return dns_name.empty() ? address : dns_name; }
   [[nodiscard]] bool has_data() const { return role == Role::data; }
   bool operator==(const Server&) const = default;
 };
@@ -74,7 +76,8 @@ struct NodeFile {
   [[nodiscard]] std::string passfile() const { return in_directory("pgpass"); }
   [[nodiscard]] std::string tokens() const { return in_directory("tokens.json"); }
   [[nodiscard]] std::string supervised() const { return in_state("supervised"); }
-  [[nodiscard]] std::vector<std::string> etcd_urls() const;  // of all servers that have etcd, this one first
+  [[nodiscard]] std::vector<std::string> etcd_urls() const;            // of all servers that have etcd, this one first
+  [[nodiscard]] std::map<std::string, std::string> dns_names() const;  // of the servers that have one, by address
 };
 
 inline constexpr const char* kSettingsRoot = "/etc/pgdba";

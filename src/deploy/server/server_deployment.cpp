@@ -91,6 +91,7 @@ Outcome<Connections> ServerDeployment::connections() const {
     if (server.name != node_.self.name && server.has_data()) addresses.push_back(server.address);
   }
   Connections out;
+  out.dns_names = dns_names();
   for (const std::string& host : addresses) {
     out.members.push_back(superuser_at(node_, host, kPostgresPort));
     out.poolers.push_back(superuser_at(node_, host, kPoolerPort));

@@ -98,9 +98,9 @@ Task<Result<std::string>> run_transfer(net::Loop& loop, Transfer transfer, BootT
     if (loop.now() < active_at + transfer.stall_timeout) continue;
     const bool waits = co_await waits_outside_transfer(loop, transfer, child);
     if (!waits && !activity.poll()) {
-      co_return fail(Errc::timeout,
-                     fmt::format("{} received no data from {} for {} s and was stopped", name,
-                                 host_port(transfer.source.host, transfer.source.port), to_ms(transfer.stall_timeout) / 1000));
+      co_return fail(Errc::timeout, fmt::format("{} received no data from {} for {} s and was stopped", name,
+                                                host_port(transfer.source.host, transfer.source.port),
+                                                to_ms(transfer.stall_timeout) / 1000));
     }
     active_at = loop.now();
   }

@@ -19,7 +19,7 @@ from life.shrinker import shrink
 sys.path.insert(0, str(ROOT / "tests" / "released"))
 import cli_surface  # noqa: E402
 
-GROUPS = {"pgdba", "app", "cluster", "cluster config", "node", "node monitoring"}
+GROUPS = {"pgdba", "app", "cluster", "cluster config", "node", "node monitoring", "node service-name"}
 FAULTS = next(step.faults for seed in range(100) for step in draw(seed, "servers").steps if len(set(step.faults)) == 3)
 
 

@@ -2,12 +2,13 @@
 from .generator import KINDS
 
 READ_ONLY = {"app list", "app url", "backup list", "cluster config show", "cluster history", "cluster list", "cluster status", "doctor", "env", "logs",
-             "import status", "node list", "node monitoring config", "node status", "psql", "report", "status", "top", "ui"}
+             "import status", "node list", "node monitoring config", "node service-name list", "node status", "psql", "report", "status", "top", "ui"}
 
 EXCLUDED = {
     "agent": "a service, which `up` and `node start` run",
     "pooler": "a service, which `up` and `node start` run",
     **dict.fromkeys(("import", "import start", "import cutover", "import abort"), "needs a source; import_faults_test.py interrupts it and adds faults"),
+    **dict.fromkeys(("node service-name add", "node service-name remove"), "changes only certificates; nodes_names_test.py adds faults"),
     "cluster connect": "changes only the client's list of clusters",
     "cluster forget": "changes only the client's list of clusters",
 }

@@ -12,11 +12,14 @@
 
 #include "base/text.h"
 #include "deploy/server/addresses.h"
+#include "deploy/server/dns_names.h"
 #include "deploy/server/etcd/etcd_files.h"
 #include "deploy/server/etcd/membership.h"
+#include "deploy/server/host_certificate.h"
 #include "deploy/server/keeper/renewal.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/node_copy.h"
+#include "deploy/server/service_names.h"
 
 namespace pgdba::deploy {
 
@@ -41,6 +44,10 @@ Outcome<void> check_address_change(const AddressChange& change, const Membership
     }
   }
   if (!listed) return removed_from_cluster(change.node);
+  for (const auto* hosts : {&cluster.servers, &change.node.poolers}) {
+    if (auto unique = check_dns_name_is_unique(self, *hosts); !unique)
+      return give_up(Exit::refused, unique.error().text, "the same command with another --address");
+  }
   return {};
 }
 
@@ -74,6 +81,10 @@ Result<void> write_address_files(net::Loop& loop, const NodeFile& node) {
   if (!key) return std::unexpected(key.error());
   const auto certificate = net::run_blocking(loop, new_certificate(loop, node, *key), loop.after(20s));
   if (!certificate) return std::unexpected(certificate.error());
+  if (!node.self.dns_name.empty()) {
+    if (auto named = check_certificate_names(*certificate, node.self, stored_service_names(node).names); !named)
+      return fail(Errc::invalid, named.error().text + "; update pgdba on the servers that have the CA key");
+  }
   if (auto done = os::write_atomic(node.certificate(), *certificate, 0644); !done) return done;
   if (auto done = node.self.etcd ? write_etcd_urls(node) : Result<void>(); !done) return done;
   return ensure_secrets(node).and_then([&](const Secrets& secrets) { return write_settings(node, secrets, false); });
@@ -135,11 +146,13 @@ Done node_set_address(Context& context, const NodeOptions& options) {
                    fmt::format("sudo pgdba node replace {0} --cluster {1}   (on a data server; then here: sudo pgdba "
                                "node reset --cluster {1})",
                                node->self.name, node->cluster));
-  const auto address = choose_address(options.address, node->self.address);
-  if (!address) return std::unexpected(address.error());
-  const bool unchanged = *address == node->self.address && !os::exists(previous_address_file(*node));
-  if (unchanged) {
-    context.progress.say(fmt::format("{} already has the address {}", node->self.name, *address));
+  const auto chosen =
+      choose_address(options.address.empty() ? node->self.dns_name : options.address, node->self.address);
+  if (!chosen) return std::unexpected(chosen.error());
+  const std::string address = describe_address(chosen->address, chosen->dns_name);
+  if (chosen->address == node->self.address && chosen->dns_name == node->self.dns_name &&
+      !os::exists(previous_address_file(*node))) {
+    context.progress.say(fmt::format("{} already has the address {}", node->self.name, address));
     return context.progress.dry_run() ? Exit::done : node_start(context, options);
   }
   AddressChange change{*node, split(os::read_prefix(previous_address_file(*node), 4096), ' ')};
@@ -148,14 +161,16 @@ Done node_set_address(Context& context, const NodeOptions& options) {
   if (!cluster && !node->self.authority)
     return std::unexpected(as_failure(cluster.error(), "sudo pgdba node list --cluster " + node->cluster));
   const Membership known = cluster.value_or(Membership{{}, node->servers, {}});
-  change.node.self.address = *address;
+  change.node.self.address = chosen->address;
+  change.node.self.dns_name = chosen->dns_name;
   if (auto good = check_address_change(change, known); !good) return std::unexpected(good.error());
-  change.addresses.push_back(*address);
+  change.addresses.push_back(chosen->address);
   change.node.servers = known.servers;
-  std::ranges::find(change.node.servers, node->self.name, &Server::name)->address = *address;
+  *std::ranges::find(change.node.servers, node->self.name, &Server::name) = change.node.self;
 
-  const std::string plan = fmt::format("change the address of {} from {} to {} and restart its services",
-                                       node->self.name, change.addresses.front(), *address);
+  const std::string plan =
+      fmt::format("change the address of {} from {} to {} and restart its services", node->self.name,
+                  describe_address(change.addresses.front(), node->self.dns_name), address);
   if (context.progress.dry_run()) {
     context.progress.plan(fmt::format("would {}\n", plan));
     return Exit::done;
@@ -171,7 +186,7 @@ Done node_set_address(Context& context, const NodeOptions& options) {
     return std::unexpected(own.error());
   const BootTime deadline = context.loop.after(from_seconds(options.timeout_s));
   if (auto done = apply_address(context, change, *owner, deadline); !done) return std::unexpected(done.error());
-  context.progress.phase(fmt::format("{} has the address {}", node->self.name, *address));
+  context.progress.phase(fmt::format("{} has the address {}", node->self.name, address));
   return start_and_verify(context, change.node, *owner, deadline);
 }
 

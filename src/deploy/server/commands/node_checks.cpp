@@ -12,6 +12,7 @@
 #include "dcs/health.h"
 #include "deploy/common/programs.h"
 #include "deploy/server/addresses.h"
+#include "deploy/server/dns_names.h"
 #include "deploy/server/join/join_checks.h"
 #include "deploy/server/join/locales.h"
 #include "deploy/server/node_common.h"
@@ -42,18 +43,10 @@ std::string postgres_unit(const NodeFile& node) {
   return node.bin_dir.starts_with("/usr/pgsql-") ? fmt::format("postgresql-{}", node.pg_major) : "postgresql";
 }
 
-// Runs a program, because the C library's lookup has no timeout.
-std::vector<std::string> addresses_of_name(const std::string& name) {
-  std::vector<std::string> out;
-  for (const std::string& line : split(run_for_output({"getent", "ahosts", name}, 2s).value_or(""), '\n')) {
-    if (line.find("STREAM") != std::string::npos) out.push_back(line.substr(0, line.find(' ')));
-  }
-  return out;
-}
-
 // The servers connect to each other by address. The certificate includes the name for clients.
 std::optional<std::string> name_hint(const Server& self) {
-  const auto found = addresses_of_name(self.name);
+  if (!self.dns_name.empty()) return std::nullopt;
+  const auto found = addresses_of_name(self.name, 2s).value_or(std::vector<std::string>());
   if (std::ranges::any_of(found, [](const std::string& address) { return can_listen(address, 0); }))
     return std::nullopt;
   return fmt::format("the name {0} {1}: clients must use {2} until DNS or /etc/hosts contains \"{2} {0}\"", self.name,

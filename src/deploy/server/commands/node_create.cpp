@@ -4,7 +4,10 @@
 
 #include "base/postgres_versions.h"
 #include "base/text.h"
+#include "deploy/server/addresses.h"
+#include "deploy/server/host_certificate.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/service_names.h"
 #include "deploy/server/setup/adopt.h"
 #include "deploy/server/setup/sizing.h"
 #include "deploy/server/sites/standby_site.h"
@@ -21,13 +24,15 @@ std::string first_member(const NodeFile& node) {
 }
 
 // Prints every file that would be written, with secrets replaced by ***.
-void print_plan(const Context& context, const NodeFile& node, const os::Identity& identity) {
+void print_plan(const Context& context, const NodeFile& node, const os::Identity& identity,
+                const std::set<std::string>& service_names) {
   Secrets hidden;
   for (Secret* secret : {&hidden.superuser, &hidden.replication, &hidden.rewind, &hidden.rest, &hidden.pooler})
     *secret = Secret("***");
   std::string out =
       fmt::format("would create cluster {} with this server, {} at {}, as user {}; PostgreSQL {} from {}\n",
-                  node.cluster, node.self.name, node.self.address, identity.user, node.pg_major, node.bin_dir);
+                  node.cluster, node.self.name, describe_address(node.self.address, node.self.dns_name), identity.user,
+                  node.pg_major, node.bin_dir);
   if (!node.data_dir.empty()) {
     out += fmt::format("would start PostgreSQL with the data in {}, after setting new passwords for {}, {} and {}\n",
                        node.data_dir, kSuperuser, kReplicator, kRewinder);
@@ -37,6 +42,8 @@ void print_plan(const Context& context, const NodeFile& node, const os::Identity
       "secrets/, and the derived files "
       "userlist.txt and pgpass\n",
       node.directory());
+  for (const std::string& name : service_names)
+    out += fmt::format("would include {} in every pooler's certificate\n", name);
   const auto file = [&](const std::string& path, const std::string& text) {
     out += fmt::format("\n==> {} <==\n{}", path, text);
   };
@@ -52,7 +59,7 @@ void print_plan(const Context& context, const NodeFile& node, const os::Identity
   context.progress.plan(out);
 }
 
-Result<void> write_files(NodeFile& node, StandbySite* site) {
+Result<void> write_files(NodeFile& node, StandbySite* site, const std::set<std::string>& service_names, WallTime now) {
   if (auto done = mark_half_made(node, true); !done) return done;
   auto authority = read_authority(node);
   if (!authority && authority.error().code == Errc::not_found) {
@@ -67,7 +74,11 @@ Result<void> write_files(NodeFile& node, StandbySite* site) {
   if (!secrets) return std::unexpected(secrets.error());
   auto pair = net::make_key_pair();
   if (!pair) return std::unexpected(pair.error());
-  auto certificate = net::sign_server(*authority, pair->public_key, node.self.name, node.self.address);
+  // The keeper copies the list to etcd. An interrupted attempt may have stored other names.
+  if (const ServiceNames stored = stored_service_names(node); stored.names != service_names) {
+    if (auto done = store_service_names(node, stored.changed_to(service_names, now)); !done) return done;
+  }
+  auto certificate = sign_host(*authority, pair->public_key, node.self, service_names);
   if (!certificate) return std::unexpected(certificate.error());
   if (auto done = write_certificates(node, authority->certificate, *certificate, pair->private_key); !done) return done;
   if (auto done = os::write_atomic(node.etcd_yaml(), etcd_text(node, {first_member(node), false})); !done) return done;
@@ -112,6 +123,10 @@ Outcome<void> finish(Context& context, NodeFile& node, bool require_tls, BootTim
   if (auto wrote = wait_write(context, node, deadline, "a write through the pooler was acknowledged"); !wrote)
     return wrote;
   if (auto stored = store_defaults(context, node, require_tls, deadline); !stored) return stored;
+  if (const auto names = stored_service_names(node).names; !names.empty()) {
+    std::vector<Server> pending = {node.self};
+    if (auto confirmed = confirm_service_names(context, node, pending, names, deadline); !confirmed) return confirmed;
+  }
   create_statements_extension(context, node);
   if (!node.data_dir.empty())
     context.progress.say("The adopted server keeps its settings. To review them: sudo pgdba cluster config tune");
@@ -147,6 +162,8 @@ Outcome<ServerSetup> create_first_server(Context& context, const NodeOptions& op
   if (auto problem = problem_with_name(options.cluster))
     return give_up(Exit::usage, fmt::format("--cluster {} {}", options.cluster, *problem),
                    "sudo pgdba node create --cluster prod");
+  const auto service_names = parse_service_names(options.service_names);
+  if (!service_names) return std::unexpected(service_names.error());
   if (auto root = need_root(); !root) return std::unexpected(root.error());
   const Token* token = site != nullptr ? &site->token() : nullptr;
   if (is_set_up(options.cluster)) return confirm_setup(context, options, options.cluster, token, TokenUse::second_site);
@@ -174,7 +191,7 @@ Outcome<ServerSetup> create_first_server(Context& context, const NodeOptions& op
     return ServerSetup();
   }
   if (context.progress.dry_run()) {
-    print_plan(context, *node, *identity);
+    print_plan(context, *node, *identity, *service_names);
     return ServerSetup();
   }
   if (!node->data_dir.empty() && !again) {
@@ -187,7 +204,8 @@ Outcome<ServerSetup> create_first_server(Context& context, const NodeOptions& op
   if (auto made = make_directories(*node, *identity); !made) return std::unexpected(as_failure(made.error()));
   {
     const os::ActAs act(*identity);
-    if (auto done = write_files(*node, site); !done) return std::unexpected(as_failure(done.error()));
+    if (auto done = write_files(*node, site, *service_names, context.loop.wall_now()); !done)
+      return std::unexpected(as_failure(done.error()));
   }
   context.progress.phase(fmt::format("{}: files in {}, data in {}", node->cluster, node->directory(), node->state()));
   if (!node->data_dir.empty() && !problem_with_data(node->data_dir)) {

@@ -12,6 +12,7 @@
 #include "client/observe.h"
 #include "deploy/clusters.h"
 #include "deploy/common/programs.h"
+#include "deploy/server/addresses.h"
 #include "deploy/server/etcd/etcd_members.h"
 #include "deploy/server/join/join.h"
 #include "deploy/server/join/join_checks.h"
@@ -84,7 +85,7 @@ Outcome<Admitted> ask(Context& context, const Token& token, const NodeFile& node
   auto pair = net::make_key_pair();
   if (!file.good() || !pair) return give_up(Exit::failed, "could not write to /tmp or generate a key");
   JoinRequest request{token.secret,  node.self.name,      node.self.address, pair->public_key,
-                      node.pg_major, installed_locales(), node.self.role};
+                      node.pg_major, installed_locales(), node.self.role,    node.self.dns_name};
   auto admission = net::run_blocking(
       context.loop, ask_to_join(context.loop, token, file.path(), std::move(request), deadline), deadline);
   if (!admission) return join_failure(token, node, admission.error());
@@ -99,6 +100,7 @@ Result<void> write_files(const NodeFile& node, const Admitted& admitted) {
     if (auto done = os::write_atomic(node.authority_key(), admitted.admission.authority_key.reveal()); !done)
       return done;
   }
+  if (auto done = store_service_names(node, admitted.admission.service_names); !done) return done;
   if (auto done = write_secrets(node, admitted.admission.secrets); !done) return done;
   return write_settings(node, admitted.admission.secrets, false);
 }
@@ -250,7 +252,8 @@ Outcome<ServerSetup> node_join(Context& context, const NodeOptions& options) {
   if (!lowered) return std::unexpected(lowered.error());
   if (context.progress.dry_run()) {
     context.progress.plan(fmt::format("would join cluster {} at {} as {} with the address {}\n", token->cluster,
-                                      token->address, node->self.name, node->self.address));
+                                      token->address, node->self.name,
+                                      describe_address(node->self.address, node->self.dns_name)));
     return ServerSetup();
   }
   const auto timeout = from_seconds(options.timeout_s);
@@ -261,6 +264,10 @@ Outcome<ServerSetup> node_join(Context& context, const NodeOptions& options) {
   if (apart > 5s)
     context.progress.warn(fmt::format("the clocks of {} and this server differ by {}: install chrony on both",
                                       token->address, human_seconds(std::chrono::duration<double>(apart).count())));
+  if (admitted->admission.self.dns_name != node->self.dns_name)
+    context.progress.warn(
+        fmt::format("{} runs an older pgdba, which ignores the name {}; this server joins with the address {}",
+                    token->address, node->self.dns_name, node->self.address));
   node->self = admitted->admission.self;
   node->servers = admitted->admission.servers;
   node->retry_transactions = admitted->admission.retry_transactions;

@@ -20,6 +20,10 @@ std::optional<std::string> etcd_role(const EtcdQuorum& quorum, const Server& ser
   return found->voter ? "voter" : "learner";
 }
 
+std::optional<std::string> dns_name_of(const Server& server) {
+  return server.dns_name.empty() ? std::nullopt : std::optional(server.dns_name);
+}
+
 }  // namespace
 
 Outcome<ServerList> list_servers(Context& context, const NodeOptions& options) {
@@ -38,7 +42,7 @@ Outcome<ServerList> list_servers(Context& context, const NodeOptions& options) {
     const std::string state = seen == nullptr ? "missing" : status.leader == server.name ? leader : seen->state;
     out.servers.push_back({server.name, server.address, server.has_data() ? state : "none",
                            etcd_role(out.quorum, server), server.authority, server.certificate_ends,
-                           role_name(server.role)});
+                           role_name(server.role), dns_name_of(server)});
   }
   return out;
 }
@@ -58,7 +62,8 @@ Outcome<ServerStatus> server_status(Context& context, const NodeOptions& options
                       certificate_expiry(node->authority_certificate()),
                       half_made(*node),
                       quorum,
-                      role_name(node->self.role)};
+                      role_name(node->self.role),
+                      dns_name_of(node->self)};
 }
 
 }  // namespace pgdba::deploy

@@ -5,9 +5,11 @@
 
 #include "base/text.h"
 #include "deploy/server/addresses.h"
+#include "deploy/server/dns_names.h"
 #include "deploy/server/etcd/membership.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/node_copy.h"
+#include "deploy/server/service_names.h"
 #include "os/files.h"
 #include "wire/site_json.h"
 
@@ -22,7 +24,9 @@ std::vector<std::string> differing_arguments(const NodeFile& node, const NodeOpt
   };
   compare("name", node.self.name, requested_server_name(options));
   compare("role", role_name(node.self.role), options.role);
-  if (!options.address.empty()) compare("address", node.self.address, canonical_address(options.address));
+  const std::string address = canonical_dns_name(canonical_address(options.address));
+  if (!address.empty() && address != node.self.address && address != node.self.dns_name)
+    compare("address", describe_address(node.self.address, node.self.dns_name), address);
   if (!node.self.has_data()) return out;
   if (!options.data_dir.empty()) compare("data directory", os::real_path(node.data()), os::real_path(options.data_dir));
   if (!options.pg_bin_dir.empty())
@@ -75,6 +79,12 @@ Outcome<ServerSetup> confirm_setup(Context& context, const NodeOptions& options,
                    fmt::format("pgdba node status --cluster {0}   or, to set it up differently: sudo pgdba node leave "
                                "--cluster {0}",
                                cluster));
+  for (const std::string& name : options.service_names) {
+    if (!stored_service_names(*node).names.contains(canonical_dns_name(name)))
+      return give_up(Exit::refused,
+                     fmt::format("cluster {} already exists, without the service name {}", cluster, name),
+                     fmt::format("sudo pgdba node service-name add {} --cluster {}", name, cluster));
+  }
   if (context.progress.dry_run()) context.progress.plan("would change nothing\n");
   context.progress.say(fmt::format("this server already belongs to cluster {}; nothing was changed", cluster));
   return ServerSetup();

@@ -78,6 +78,8 @@ std::string format_request(const JoinRequest& request) {
   JsonValue out;
   out.set("secret", request.secret.reveal()).set("name", request.name).set("address", request.address);
   if (request.role != Role::data) out.set("role", role_name(request.role));
+  if (!request.dns_name.empty()) out.set("dns_name", request.dns_name);
+  if (request.service_names.version != 0) out.set("service_names", json_of(request.service_names));
   if (!request.locales.empty()) out.set("locales", join(request.locales, " "));
   return wire::format_json_value(out.set("public_key", request.public_key).set("pg_major", request.pg_major),
                                  JsonStyle::compact);
@@ -95,7 +97,9 @@ Result<JoinRequest> parse_request(std::string_view text) {
                      value->text("public_key"),
                      static_cast<int>(value->integer("pg_major")),
                      locales.empty() ? std::vector<std::string>{} : split(locales, ' '),
-                     *role};
+                     *role,
+                     value->text("dns_name"),
+                     service_names_of((*value)["service_names"])};
 }
 
 std::string format_requirements(const Requirements& requirements) {
@@ -123,6 +127,7 @@ std::string format_admission(const Admission& admission) {
       .set("now", format_utc(admission.now));
   if (admission.retry_transactions) out.set("retry_transactions", true);
   if (admission.current_reads) out.set("current_reads", true);
+  if (admission.service_names.version != 0) out.set("service_names", json_of(admission.service_names));
   return wire::format_json_value(out, JsonStyle::compact);
 }
 
@@ -142,6 +147,7 @@ Result<Admission> parse_admission(std::string_view text) {
   out.now = parse_utc(value->text("now")).value_or(WallTime{});
   out.retry_transactions = value->boolean("retry_transactions");
   out.current_reads = value->boolean("current_reads");
+  out.service_names = service_names_of((*value)["service_names"]);
   return out;
 }
 
@@ -222,7 +228,9 @@ Task<Result<std::string>> ask_to_renew(net::Loop& loop, NodeFile node, std::stri
   tls.ca_file = node.authority_certificate();
   tls.cert_file = node.certificate();
   tls.key_file = node.key();
-  const JoinRequest request{Secret(), node.self.name, node.self.address, std::move(public_key), node.pg_major};
+  JoinRequest request{Secret(), node.self.name, node.self.address, std::move(public_key), node.pg_major};
+  request.dns_name = node.self.dns_name;
+  request.service_names = stored_service_names(node);
   auto answer = co_await exchange(loop, address, std::move(tls), post("/renew", request), deadline);
   if (!answer) co_return std::unexpected(std::move(answer.error()).context(address));
   if (answer->status != 200) co_return refusal(address, *answer);

@@ -18,6 +18,7 @@
 #include "deploy/server/join/collations.h"
 #include "deploy/server/join/token.h"
 #include "deploy/server/node_file.h"
+#include "deploy/server/service_names.h"
 #include "net/certificates.h"
 #include "net/loop.h"
 
@@ -31,6 +32,8 @@ struct JoinRequest {
   int pg_major = 0;
   std::vector<std::string> locales = {};  // that it has; empty: not known
   Role role = Role::data;
+  std::string dns_name = {};
+  ServiceNames service_names = {};  // only for /renew, whose sender could also change them in etcd
   bool operator==(const JoinRequest&) const = default;
 };
 
@@ -57,6 +60,7 @@ struct Admission {
   WallTime now{};  // of the server that answers
   bool retry_transactions = false;
   bool current_reads = false;
+  ServiceNames service_names = {};
 };
 
 std::string format_request(const JoinRequest& request);

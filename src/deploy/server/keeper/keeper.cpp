@@ -8,10 +8,12 @@
 #include <csignal>
 
 #include "deploy/server/addresses.h"
+#include "deploy/server/dns_names.h"
 #include "deploy/server/etcd/etcd_divergence.h"
 #include "deploy/server/etcd/etcd_files.h"
 #include "deploy/server/etcd/etcd_leader.h"
 #include "deploy/server/etcd/etcd_repair.h"
+#include "deploy/server/host_certificate.h"
 #include "deploy/server/join/join.h"
 #include "deploy/server/join/join_requirements.h"
 #include "deploy/server/join/locales.h"
@@ -98,6 +100,8 @@ Task<Result<std::vector<Server>>> Keeper::enlist(Server& server, const JoinReque
               "{} is the address of {}: if that server no longer exists, run pgdba node leave {} on another server",
               other.address, other.name, other.name));
   }
+  if (auto unique = check_dns_name_is_unique(server, hosts); !unique)
+    co_return fail(Errc::denied, unique.error().text + ": join with another --name or --address");
   if (auto used = consume_token(node_, request, loop_.wall_now()); !used) co_return std::unexpected(used.error());
   if (server.role == Role::pooler) {
     std::erase_if(poolers->hosts, [&](const Server& other) { return other.name == server.name; });
@@ -136,13 +140,17 @@ Task<Result<Admission>> Keeper::admit(JoinRequest request) {
   if (!authority) co_return std::unexpected(authority.error());
   auto secrets = ensure_secrets(node_);
   if (!secrets) co_return std::unexpected(secrets.error());
-  auto certificate = sign_for_role(*authority, request);
-  if (!certificate) co_return std::unexpected(certificate.error());
+  auto names = co_await read_service_names(store_, node_, loop_.after(5s));
+  if (!names) co_return std::unexpected(std::move(names.error()).context("etcd"));
   Admission out;
+  out.self = {request.name, request.address, false, false, "", request.role, request.dns_name};
+  auto certificate = sign_host(*authority, request.public_key, out.self, names->list.names);
+  if (!certificate) co_return std::unexpected(certificate.error());
+  out.service_names = std::move(names->list);
   out.retry_transactions = node_.retry_transactions;
   out.current_reads = node_.current_reads;
   const auto ends = net::certificate_ends(*certificate);
-  out.self = {request.name, request.address, false, false, ends ? format_utc(*ends) : "", request.role};
+  if (ends) out.self.certificate_ends = format_utc(*ends);
   auto servers = co_await enlist(out.self, request);
   if (!servers) co_return std::unexpected(servers.error());
   out.servers = std::move(*servers);
@@ -164,7 +172,10 @@ Result<std::string> Keeper::renew(const net::Request& request, const net::PeerAd
                 fmt::format("{} at {} does not belong to {}", asked->name, asked->address, node_.cluster));
   auto authority = read_authority(node_);
   if (!authority) return std::unexpected(authority.error());
-  return net::sign_server(*authority, asked->public_key, asked->name, asked->address);
+  // This server's lists may not have the new names yet.
+  Server host = *known;
+  host.dns_name = asked->dns_name;
+  return sign_host(*authority, asked->public_key, host, asked->service_names.names);
 }
 
 Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerAddress& peer) {

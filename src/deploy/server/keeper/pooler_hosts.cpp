@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "deploy/common/rotation_files.h"
+#include "deploy/server/host_certificate.h"
 #include "deploy/server/monitoring/state.h"
 #include "deploy/server/setup/setup.h"
 #include "os/files.h"
@@ -29,7 +30,6 @@ Result<JoinRequest> authenticate_pooler_host(const NodeFile& node, const std::st
   if (std::ranges::none_of(accepted, matches))
     return fail(Errc::denied,
                 fmt::format("wrong password: sudo pgdba cluster set-password {} --name {}", kPoolerUser, node.cluster));
-  request->role = Role::pooler;
   return request;
 }
 
@@ -66,12 +66,6 @@ Task<Result<void>> write_pooler_hosts(dcs::Store& store, const NodeFile& node, P
   co_return Result<void>();
 }
 
-Result<std::string> sign_for_role(const net::Authority& authority, const JoinRequest& request) {
-  using Use = net::CertificateUse;
-  return net::sign_server(authority, request.public_key, request.name, request.address, net::kServerDays,
-                          request.role == Role::pooler ? Use::server_only : Use::server_and_client);
-}
-
 Task<Result<wire::JsonValue>> answer_pooler_host(net::Loop& loop, dcs::Store& store, NodeFile node, std::string path,
                                                  std::string body, std::string peer_address) {
   const auto request = authenticate_pooler_host(node, body);
@@ -79,8 +73,10 @@ Task<Result<wire::JsonValue>> answer_pooler_host(net::Loop& loop, dcs::Store& st
   const BootTime deadline = loop.after(2s);
   auto list = co_await read_pooler_hosts(store, node, deadline);
   if (!list) co_return std::unexpected(std::move(list.error()).context("etcd"));
+  auto names = co_await read_service_names(store, node, deadline);
+  if (!names) co_return std::unexpected(std::move(names.error()).context("etcd"));
   wire::JsonValue out;
-  out.set("monitoring", monitoring_enabled(node));
+  out.set("monitoring", monitoring_enabled(node)).set("service_names", json_of(names->list));
   if (path != "/pooler/state") {
     const auto host = std::ranges::find(list->hosts, request->name, &Server::name);
     if (host == list->hosts.end() || host->address != request->address || host->address != peer_address)
@@ -89,8 +85,8 @@ Task<Result<wire::JsonValue>> answer_pooler_host(net::Loop& loop, dcs::Store& st
     if (path == "/pooler/leave") {
       list->hosts.erase(host);
     } else if (path == "/pooler/renew") {
-      const auto certificate =
-          read_authority(node).and_then([&](const net::Authority& ca) { return sign_for_role(ca, *request); });
+      const auto certificate = read_authority(node).and_then(
+          [&](const net::Authority& ca) { return sign_host(ca, request->public_key, *host, names->list.names); });
       const auto expiry = certificate.and_then(net::certificate_ends);
       if (!expiry) co_return std::unexpected(expiry.error());
       host->certificate_ends = format_utc(*expiry);

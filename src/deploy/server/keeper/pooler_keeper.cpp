@@ -4,6 +4,7 @@
 
 #include "deploy/server/join/join.h"
 #include "deploy/server/keeper/password_sync.h"
+#include "deploy/server/keeper/renewal.h"
 #include "deploy/server/monitoring/state.h"
 #include "deploy/server/setup/setup.h"
 #include "net/log.h"
@@ -42,14 +43,13 @@ Result<void> refresh_pooler_host(net::Loop& loop, NodeFile& node) {
   }
   if (auto stored = store_monitoring(node, state->boolean("monitoring", monitoring_enabled(node))); !stored)
     return stored;
-  if (!net::is_due(os::read_file(node.certificate()).value_or(""), loop.wall_now())) return {};
-  auto renewed = call_keepers(loop, node, "/pooler/renew");
-  if (!renewed) return std::unexpected(std::move(renewed.error()).context("could not renew the server certificate"));
-  const auto expiry = net::certificate_ends(renewed->text("certificate"));
-  if (!expiry) return std::unexpected(expiry.error());
-  auto written = os::write_atomic(node.certificate(), renewed->text("certificate"), 0644);
-  if (written) log::info("keeper", "server certificate renewed until={}", format_utc(*expiry));
-  return written;
+  if (const wire::JsonValue& names = (*state)["service_names"]; !names.is_null()) {
+    if (auto stored = store_service_names(node, service_names_of(names)); !stored) return stored;
+  }
+  if (!needs_renewal(node, loop.wall_now())) return {};
+  const auto renewed = call_keepers(loop, node, "/pooler/renew");
+  return install_renewed(
+      node, renewed.transform([](const wire::JsonValue& reply) { return reply.text("certificate"); }), loop.wall_now());
 }
 
 }  // namespace

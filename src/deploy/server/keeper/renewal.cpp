@@ -7,6 +7,7 @@
 
 #include "deploy/common/secrets.h"
 #include "deploy/server/etcd/etcd_members.h"
+#include "deploy/server/host_certificate.h"
 #include "deploy/server/join/join.h"
 #include "deploy/server/setup/setup.h"
 #include "net/certificates.h"
@@ -66,35 +67,62 @@ Task<Result<void>> tell_pooler(net::Loop& loop, const NodeFile& node) {
   co_return Result<void>{};
 }
 
+bool own_certificate_is_due(const NodeFile& node, WallTime now) {
+  return net::is_due(os::read_file(node.certificate()).value_or(""), now);
+}
+
+Result<void> check_own_names(const NodeFile& node, std::string_view certificate) {
+  return check_certificate_names(certificate, node.self, stored_service_names(node).names);
+}
+
 }  // namespace
 
 Task<Result<std::string>> new_certificate(net::Loop& loop, const NodeFile& node, std::string public_key) {
   if (auto authority = read_authority(node))
-    co_return net::sign_server(*authority, public_key, node.self.name, node.self.address);
-  Error last{Errc::unavailable, "no known server has the CA key"};
+    co_return sign_host(*authority, public_key, node.self, stored_service_names(node).names);
+  Result<std::string> best = fail(Errc::unavailable, "no known server has the CA key");
   for (const Server& server : node.servers) {
     if (!server.authority || server.name == node.self.name) continue;
     auto certificate = co_await ask_to_renew(loop, node, server.address, public_key, loop.after(5s));
-    if (certificate) co_return certificate;
-    last = certificate.error();
+    if (certificate && check_own_names(node, *certificate)) co_return certificate;
+    if (certificate || !best) best = std::move(certificate);
   }
-  co_return std::unexpected(std::move(last));
+  co_return best;
+}
+
+bool needs_renewal(const NodeFile& node, WallTime now) {
+  return own_certificate_is_due(node, now) || !check_own_names(node, os::read_file(node.certificate()).value_or(""));
+}
+
+Result<void> install_renewed(const NodeFile& node, Result<std::string> certificate, WallTime now) {
+  if (!certificate)
+    return std::unexpected(std::move(certificate.error()).context("could not renew the server certificate"));
+  const auto ends = net::certificate_ends(*certificate);
+  if (!ends) return std::unexpected(ends.error());
+  if (auto named = check_own_names(node, *certificate); !named && !own_certificate_is_due(node, now))
+    return fail(
+        Errc::invalid,
+        fmt::format("could not renew the server certificate: {}; update pgdba on the servers that have the CA key",
+                    named.error().text));
+  auto written = os::write_atomic(node.certificate(), *certificate, 0644);
+  if (written) log::info("keeper", "server certificate renewed until={}", format_utc(*ends));
+  return written;
 }
 
 Task<Result<void>> Renewal::renew_own(const NodeFile& node) {
-  auto before = os::read_file(node.certificate());
-  if (!before) co_return std::unexpected(before.error());
-  if (!net::is_due(*before, loop_.wall_now())) co_return Result<void>{};
-  auto key = net::public_key_of(*before);
+  auto key = os::read_file(node.certificate()).and_then(net::public_key_of);
   if (!key) co_return std::unexpected(key.error());
   auto certificate = co_await new_certificate(loop_, node, std::move(*key));
-  if (!certificate)
-    co_return std::unexpected(std::move(certificate.error()).context("could not renew the server certificate"));
-  const auto ends = net::certificate_ends(*certificate);
-  if (!ends) co_return std::unexpected(ends.error());
-  if (auto written = os::write_atomic(node.certificate(), *certificate, 0644); !written) co_return written;
-  log::info("keeper", "server certificate renewed until={}", format_utc(*ends));
-  co_return Result<void>{};
+  co_return install_renewed(node, std::move(certificate), loop_.wall_now());
+}
+
+// Without etcd the certificate keeps its names, because this server's copy of the list may be missing.
+Task<Result<void>> Renewal::follow_service_names(const NodeFile& node) {
+  const auto synced = co_await sync_service_names(store_, node, loop_.after(2s));
+  if (!synced && synced.error().code != Errc::unavailable && synced.error().code != Errc::timeout)
+    co_return std::unexpected(Error(synced.error()).context("could not update the service names"));
+  if (!synced || !needs_renewal(node, loop_.wall_now())) co_return Result<void>{};
+  co_return co_await renew_own(node);
 }
 
 Task<Result<void>> Renewal::follow_authority(const NodeFile& node) {
@@ -169,7 +197,9 @@ Task<void> Renewal::look(NodeFile node) {
   const auto note = [&](const Result<void>& step) {
     if (!step && !step.error().text.empty()) problem += (problem.empty() ? "" : "; ") + step.error().text;
   };
-  note(co_await renew_own(node));
+  // An expired certificate gives no access to etcd, so its renewal cannot wait for the service names.
+  if (own_certificate_is_due(node, loop_.wall_now())) note(co_await renew_own(node));
+  if (problem.empty()) note(co_await follow_service_names(node));
   note(co_await follow_authority(node));
   if (net::TlsFiles now = certificates_of(node); !postgres_has_ || postgres_has_->changed()) {
     if (tell_postgres(node)) postgres_has_ = std::move(now);

@@ -1,4 +1,4 @@
-// Renews this server's certificates automatically, long before they expire.
+// Renews this server's certificates automatically, long before they expire, and when the service names change.
 //
 // A server's new certificate is issued for its existing key (certificates.h). A server with the authority's key signs
 // its own; the others request one from such a server and authenticate with their current certificate. Programs use the
@@ -19,6 +19,10 @@ namespace pgdba::deploy {
 
 // Signs a certificate for this server, or requests one from a server that has the CA key.
 Task<Result<std::string>> new_certificate(net::Loop& loop, const NodeFile& node, std::string public_key);
+// The certificate will expire, or its names differ from this host's copy of the service names.
+bool needs_renewal(const NodeFile& node, WallTime now);
+// An issuer of release 1.0.0 omits the additional names. Its certificate is installed only to prevent an expiry.
+Result<void> install_renewed(const NodeFile& node, Result<std::string> certificate, WallTime now);
 
 class Renewal {
  public:
@@ -29,6 +33,7 @@ class Renewal {
 
  private:
   Task<Result<void>> renew_own(const NodeFile& node);
+  Task<Result<void>> follow_service_names(const NodeFile& node);
   Task<Result<void>> follow_authority(const NodeFile& node);
   Task<Result<void>> restart_etcd(const NodeFile& node);
   Task<Result<void>> restart_alone(const NodeFile& node);

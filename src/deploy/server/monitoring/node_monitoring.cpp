@@ -15,13 +15,14 @@ namespace pgdba::deploy {
 
 namespace {
 
-std::vector<ScrapeTarget> scrape_targets(const NodeFile& node) {
+// Prometheus gets the DNS names. This server's checks do not depend on them.
+std::vector<ScrapeTarget> scrape_targets(const NodeFile& node, bool by_name = true) {
   std::vector<Server> hosts = node.servers;
   hosts.insert(hosts.end(), node.poolers.begin(), node.poolers.end());
   std::vector<ScrapeTarget> out;
   for (const Server& host : hosts) {
     const auto add = [&](const char* job, uint16_t port) {
-      out.push_back({job, host.name, host_port(host.address, port)});
+      out.push_back({job, host.name, host_port(by_name ? host.client_host() : host.address, port)});
     };
     if (host.has_data()) add("pgdba", kRestPort);
     if (host.has_data()) add("postgres", kPostgresMetricsPort);
@@ -78,7 +79,7 @@ std::string scrape_problem(const ScrapeTarget& target, const Result<net::Respons
 }
 
 Done wait_for_scrape_targets(Context& context, const NodeFile& node, bool enabled, BootTime deadline) {
-  std::vector<ScrapeTarget> pending = scrape_targets(node);
+  std::vector<ScrapeTarget> pending = scrape_targets(node, false);
   if (!enabled) std::erase_if(pending, [](const ScrapeTarget& target) { return target.job == "pgdba"; });
   Rest rest(context.loop, {}, node_target(node).tls);
   for (const Wait wait(deadline, 500ms);;) {
