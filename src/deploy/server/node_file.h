@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "base/error.h"
+#include "base/host_port.h"
 #include "deploy/server/role.h"
 #include "wire/json_value.h"
 
@@ -36,6 +37,8 @@ struct Server {
   bool authority = false;        // has the authority's key, and can therefore admit servers
   std::string certificate_ends;  // in UTC
   Role role = Role::data;
+  std::string dns_name = {};  // for clients only (dns_names.h); empty: none
+  [[nodiscard]] const std::string& client_host() const { return dns_name.empty() ? address : dns_name; }
   [[nodiscard]] bool has_data() const { return role == Role::data; }
   bool operator==(const Server&) const = default;
 };
@@ -73,7 +76,8 @@ struct NodeFile {
   [[nodiscard]] std::string passfile() const { return in_directory("pgpass"); }
   [[nodiscard]] std::string tokens() const { return in_directory("tokens.json"); }
   [[nodiscard]] std::string supervised() const { return in_state("supervised"); }
-  [[nodiscard]] std::vector<std::string> etcd_urls() const;  // of all servers that have etcd, this one first
+  [[nodiscard]] std::vector<std::string> etcd_urls() const;            // of all servers that have etcd, this one first
+  [[nodiscard]] std::map<std::string, std::string> dns_names() const;  // of the servers that have one, by address
 };
 
 inline constexpr const char* kSettingsRoot = "/etc/pgdba";
@@ -81,8 +85,6 @@ inline constexpr const char* kStateRoot = "/var/lib/pgdba";
 
 // "https://10.0.0.1:2379", with brackets around an IPv6 address.
 std::string https(const std::string& address, uint16_t port);
-std::string host_port(const std::string& address, uint16_t port);
-std::string url_host(const std::string& address);
 
 std::string format_node_file(const NodeFile& node);
 Result<NodeFile> parse_node_file(std::string_view text, const std::string& path);
