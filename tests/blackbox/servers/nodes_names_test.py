@@ -6,8 +6,8 @@ import types
 import pytest
 
 from harness.lan import IPV6, Server, Switch
-from harness.node_leader import leader_first
 from harness.nodes import CONFIG_DIR, STATE, Writer, assert_repeatable, create, end_of, install, listed, shell, sign, write
+from harness.releases import wait_healthy
 from harness.sites import Sites
 from harness.waiting import wait_until
 
@@ -52,6 +52,12 @@ def change(server, *words, code=0):
 
 def service_names(server):
     return server.pgdba("node", "service-name", "list").out.split()
+
+
+def by_rank(data):
+    """The leader comes first."""
+    leader = wait_healthy(data[0], replicas=len(data) - 1)
+    return sorted(data, key=lambda server: server.name != leader)
 
 
 def reboot(server):
@@ -153,7 +159,7 @@ def test_renewal_keeps_the_names(hosts):
 
 
 def test_hosts_that_were_down_catch_up(hosts):
-    db1, *_, absent = leader_first(hosts.data)
+    db1, *_, absent = by_rank(hosts.data)
     for host in (absent, hosts.pooler):
         host.power_off()
     partial = change(db1, "add", SECOND, "--timeout", 20, code=6)
@@ -165,7 +171,7 @@ def test_hosts_that_were_down_catch_up(hosts):
 
 def test_the_cluster_does_not_depend_on_dns(hosts):
     resolve(hosts.all, *(f"{hosts.spare.address} {dns_name(host)}" for host in hosts.data[:2]))
-    lost, other, *_ = leader_first(hosts.data)
+    lost, other, *_ = by_rank(hosts.data)
     lost.power_off()
     write(other)
     reboot(lost)
@@ -193,7 +199,7 @@ def test_a_server_changes_its_address_and_its_name(hosts):
 
 def test_recovery_commands_keep_the_latest_names(hosts):
     """etcd is rebuilt on the server that missed the last change."""
-    db1, *others, stale = leader_first(hosts.data)
+    db1, *others, stale = by_rank(hosts.data)
     stale.pgdba("stop", "keeper")
     assert change(db1, "add", SECOND, "--timeout", 20, code=6)["pending"] == [stale.name]
     for server in hosts.data:
