@@ -3,9 +3,9 @@
 // The list is the etcd key /pgdba/CLUSTER/poolers. It is separate from the servers, because a pooler host takes no
 // part in etcd membership or recovery. Requests are JoinRequests whose secret is the pooler role's password:
 //
-//   POST /pooler/state   returns `servers`, `poolers`, `monitoring`, `service_names` and `authority`, the CA
-//   certificate POST /pooler/renew   also returns a new `certificate` POST /pooler/leave   removes the host from the
-//   list
+//   POST /pooler/state   returns `servers`, `poolers`, `monitoring`, `service_names` and the CA certificate
+//   POST /pooler/renew   also returns a new `certificate`
+//   POST /pooler/leave   removes the host from the list
 //
 // Invariant: a pooler host's certificate is never valid for client authentication, and only a request from the host's
 // listed address renews it or removes the host.
