@@ -16,10 +16,10 @@ OLDER_COPY_SHARE = 0.3  # of the steps that consist of faults
 # Each kind of step once, undisturbed.
 TOURS = {
     "up": "config backup_enable app_create backup switchover app_rotate restore_in_place discard_old upgrade rotate_passwords app_rotate rollback "
-          "restore_elsewhere restart reinit reload pause resume rotate_passwords set_password tune restart_pending failover stop_start kill_start "
+          "restore_elsewhere apply_file restart reinit reload pause resume rotate_passwords set_password tune restart_pending failover stop_start kill_start "
           "freeze_thaw down_up cluster_recover drill backup_disable upgrade finish",
     "servers": "app_create monitoring_enable monitoring_disable node_stop_start rebuild_etcd set_address upgrade finish join leave replace node_recover "
-               "site_create site_swap forced_promotion unlink",
+               "site_create site_swap apply_file forced_promotion unlink",
     "routine": "toggle_slot replica_falls_behind agent_exits_in_pause switchover revoke_leases delete_leader_key kill_etcd_leader etcd_loses_data "
                "kill_start toggle_slot",
     "logical": "switchover restart_pending failover kill_start stop_start freeze_thaw reinit switchover down_up",
