@@ -31,15 +31,22 @@ struct Problem {
 // "!: |\n  b\n! c\n? d\n"; here every limit holds while the text is being read.
 class Builder : public YAML::EventHandler {
  public:
-  Builder(std::string name, std::vector<std::string>& warnings)
-      : source_(std::make_shared<const std::string>(std::move(name))), warnings_(warnings) {}
+  Builder(std::string name, std::string_view text, std::vector<std::string>& warnings)
+      : source_(std::make_shared<const std::string>(std::move(name))), text_(text), warnings_(warnings) {}
 
   YamlNode take() { return std::move(root_); }
 
   void OnDocumentStart(const YAML::Mark&) override {}
   void OnDocumentEnd() override {}
 
-  void OnNull(const YAML::Mark& mark, YAML::anchor_t anchor) override { add(stamped({}, mark), anchor, false); }
+  // The mark of a missing value is that of the next token.
+  void OnNull(const YAML::Mark& mark, YAML::anchor_t anchor) override {
+    const std::string_view rest = text_.substr(std::min(static_cast<size_t>(mark.pos), text_.size()));
+    const std::string_view word = rest.substr(0, rest.find_first_of(" \t\r\n,]}"));
+    YamlNode node = stamped({}, mark);
+    node.is_blank = word != "~" && !iequals(word, "null");
+    add(std::move(node), anchor, false);
+  }
 
   void OnScalar(const YAML::Mark& mark, const std::string& tag, YAML::anchor_t anchor,
                 const std::string& value) override {
@@ -186,6 +193,7 @@ class Builder : public YAML::EventHandler {
   }
 
   std::shared_ptr<const std::string> source_;
+  std::string_view text_;
   std::vector<std::string>& warnings_;
   std::vector<Frame> open_;
   std::map<YAML::anchor_t, Anchored> anchors_;
@@ -290,10 +298,10 @@ Result<YamlNode> parse_yaml(const YamlSource& source, std::vector<std::string>& 
   try {
     std::istringstream text(decoded);
     YAML::Parser parser(text);
-    Builder builder(source.name, warnings);
+    Builder builder(source.name, decoded, warnings);
     if (!parser.HandleNextDocument(builder)) return YamlNode();
     // Also true, without an end, for text that belongs to no document; so it is asked once.
-    Builder second(source.name, warnings);
+    Builder second(source.name, decoded, warnings);
     if (parser.HandleNextDocument(second)) {
       return failed(source.name, 0, "text after the end of the document, or more than one document (\"---\")");
     }

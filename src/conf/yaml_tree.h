@@ -36,6 +36,7 @@ struct YamlNode {
   std::vector<Item> map;                      // in the order of the file, each key once
   std::shared_ptr<const std::string> source;  // file name; null: not known
   int line = 0;                               // from 1 on; 0: not known
+  bool is_blank = false;                      // null because no value is written
   int key_line = 0;                           // of the key that has this value
 
   [[nodiscard]] bool is_scalar() const { return kind != Kind::list && kind != Kind::map; }

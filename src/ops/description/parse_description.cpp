@@ -133,6 +133,8 @@ DescriptionReader::Handler DescriptionReader::secret(SecretReference& out) {
 }
 
 void DescriptionReader::add_setting(const KeyPath& path, const YamlItem& item, wire::JsonValue value) {
+  // A template with an undefined variable must not remove a setting.
+  if (value.is_null() && item.second.is_blank) mistake(item, "the value is missing; write null to remove the setting");
   if (!out_.settings.try_emplace(path, std::move(value), where(item)).second) mistake(item, "it is given twice");
 }
 

@@ -38,6 +38,7 @@ TEST(Description, AMistakeHasItsLineAndASuggestion) {
            {"slots:\n  a:\n    plugn: x", "c.yml:3: plugn: unknown key; did you mean plugin?"},
            {"access:\n  require_tls: yes", "c.yml:2: access.require_tls"},
            {"parameters:\n  jit: on\n  JIT: off", "c.yml:3: JIT: it is given twice"},
+           {"cluster:\n  synchronous_mode:\n  ttl: 5", "c.yml:2: synchronous_mode: the value is missing"},
            {"pooler:\npooler:", "c.yml:2: \"pooler\" is given twice"},
            {"applications:\n  shop:\n    password: hunter22", "c.yml:3: password: a secret must be a reference"},
            {"backup:\n  repo: backups", "c.yml:1: backup: repo must be an absolute directory"},
