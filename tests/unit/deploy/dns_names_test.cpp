@@ -16,8 +16,10 @@ Server named_server(Role role = Role::data) {
 
 TEST(DnsNames, OnlyHostNamesAreAccepted) {
   EXPECT_EQ(canonical_dns_name("DB.Example.com."), "db.example.com");
-  for (const char* good : {"db", "db-1.example.com", "1.example.com"}) EXPECT_FALSE(problem_with_dns_name(good)) << good;
-  for (const char* bad : {"", "a..b", "-a.b", "a-.b", "*.b", "a,IP:10.0.0.9", "a b", "a:5432", "10.0.0.1", "10.0.0", "0xa", "fd00::1"})
+  for (const char* good : {"db", "db-1.example.com", "1.example.com"})
+    EXPECT_FALSE(problem_with_dns_name(good)) << good;
+  for (const char* bad :
+       {"", "a..b", "-a.b", "a-.b", "*.b", "a,IP:10.0.0.9", "a b", "a:5432", "10.0.0.1", "10.0.0", "0xa", "fd00::1"})
     EXPECT_TRUE(problem_with_dns_name(bad)) << bad;
   EXPECT_TRUE(problem_with_dns_name(std::string(64, 'a') + ".com"));
 }
@@ -37,7 +39,8 @@ TEST(DnsNames, ANameSelectsOneAddressOfThisMachine) {
 
 TEST(DnsNames, TwoHostsCannotShareAName) {
   const auto unique = [](const char* name, const char* dns_name) {
-    return check_dns_name_is_unique({name, "10.0.0.2", true, false, "", Role::data, dns_name}, {named_server()}).has_value();
+    return check_dns_name_is_unique({name, "10.0.0.2", true, false, "", Role::data, dns_name}, {named_server()})
+        .has_value();
   };
   EXPECT_TRUE(unique("db2", ""));
   EXPECT_TRUE(unique("db2", "db2"));
@@ -72,13 +75,16 @@ TEST(HostCertificate, HasExactlyTheNamesOfItsRole) {
   const auto pair = net::make_key_pair();
   ASSERT_TRUE(authority && pair);
   using Names = std::set<std::string>;
-  const auto sign = [&](Role role, const Names& names) { return sign_host(*authority, pair->public_key, named_server(role), names); };
+  const auto sign = [&](Role role, const Names& names) {
+    return sign_host(*authority, pair->public_key, named_server(role), names);
+  };
   const std::string certificate = sign(Role::pooler, {"db.example.com"}).value_or("");
   EXPECT_EQ(net::dns_names_of(certificate), (Names{"db.example.com", "db1", "db1.example.com", "localhost"}));
   EXPECT_TRUE(check_certificate_names(certificate, named_server(), {"db.example.com"}));
   EXPECT_FALSE(check_certificate_names(certificate, named_server(), {}));
   EXPECT_FALSE(check_certificate_names(certificate, named_server(), {"db.example.com", "ro.example.com"}));
-  EXPECT_EQ(sign(Role::witness, {"db.example.com"}).and_then(net::dns_names_of), (Names{"db1", "db1.example.com", "localhost"}));
+  EXPECT_EQ(sign(Role::witness, {"db.example.com"}).and_then(net::dns_names_of),
+            (Names{"db1", "db1.example.com", "localhost"}));
   EXPECT_FALSE(sign(Role::data, {"a,IP:10.0.0.9"}));
 }
 
