@@ -32,6 +32,7 @@ wire::JsonValue comparison_json(const DescriptionComparison& found) {
   wire::JsonValue out;
   out.set("schema_version", 1).set("changes", differences_json(found.changes));
   out.set("overrides", differences_json(found.overrides)).set("kept", differences_json(found.kept));
+  out.set("missing_slots", texts(found.missing_slots)).set("blockers", texts(found.blockers));
   return out.set("pending_restart", texts(found.pending_restart)).set("unchecked", texts(found.unchecked));
 }
 
@@ -56,8 +57,8 @@ void print_comparison(const Terminal& terminal, const DescriptionComparison& fou
   Table table({"KIND", "PATH", "HOST", "CURRENT", "WANTED", "NOTE"});
   for (const auto& [kind, heading, differences] :
        {std::tuple{"change", "Changes", &found.changes},
-        {"override", "Local settings that take precedence, which `apply` does not remove", &found.overrides},
-        {"kept", "Not in the file, and left as they are", &found.kept}}) {
+        {"override", "Differences that `apply` does not change", &found.overrides},
+        {"kept", "Left as they are, although the file does not ask for them", &found.kept}}) {
     if (!differences->empty()) text += fmt::format("{}:\n", heading);
     for (const Difference& each : *differences) {
       text += difference_line(each, differences == &found.changes);
@@ -74,6 +75,8 @@ void print_comparison(const Terminal& terminal, const DescriptionComparison& fou
 
 void warn_of_open_points(const Terminal& terminal, const DescriptionComparison& found) {
   for (const std::string& unchecked : found.unchecked) terminal.warn("could not check " + unchecked);
+  if (!found.missing_slots.empty())
+    terminal.warn(fmt::format("the primary lacks the slots {}: pgdba status", join(found.missing_slots, ", ")));
   if (!found.pending_restart.empty())
     terminal.warn(fmt::format("settings take effect after a restart of {}: apply the file with --restart",
                               join(found.pending_restart, ", ")));
@@ -127,7 +130,7 @@ Done run_apply(CommandContext& context, const ops::DescriptionOptions& options) 
   if (!done) return done;
   warn_of_open_points(terminal, result.comparison);
   if (!result.comparison.overrides.empty())
-    terminal.warn("local settings override the file: use ALTER SYSTEM RESET or edit the pooler's file on those hosts");
+    terminal.warn("the cluster still differs from the file in ways that only you can correct: pgdba cluster diff FILE");
   terminal.say(!result.changed ? "nothing to change" : terminal.dry_run() ? "nothing was changed" : "applied the file");
   return done;
 }

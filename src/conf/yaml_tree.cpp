@@ -247,6 +247,7 @@ std::string explain_syntax_error(std::string_view text, int error_line, const st
   int line = 0;
   for (const std::string& row : split(text, '\n')) {
     ++line;
+    if (line == error_line && row.starts_with("```")) return "the line is a Markdown fence; remove it";
     if (!is_tab_indented(row)) continue;
     if (line == error_line) return "the line is indented with a tab, which YAML does not allow; use spaces";
     if (hint.empty()) hint = fmt::format("; line {} is indented with a tab: YAML requires spaces", line);

@@ -85,6 +85,7 @@ class Deployment {
   virtual void check_etcd(Context&, FullSight&, Duration /*timeout*/) const {}
   // Likewise, adds the poolers that are down, unless status() reports them.
   virtual void check_poolers(Context&, Sight&, Duration /*timeout*/) const {}
+  virtual size_t pooler_count() const { return 0; }  // 0: not known
   virtual Hints hints(const std::string& service) const = 0;
   virtual LocalFiles files() const = 0;
   virtual std::vector<CertificateExpiry> certificates(Context&) const { return {}; }

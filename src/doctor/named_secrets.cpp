@@ -137,10 +137,10 @@ void add_next_word(std::string_view text, size_t begin, std::vector<Span>& out) 
 }  // namespace
 
 bool names_secret(std::string_view name) {
-  static constexpr std::array<std::string_view, 18> kParts = {
-      "pass",     "pwd",        "secret",     "token",         "credential",  "apikey",
-      "api_key",  "api-key",    "access_key", "access-key",    "private_key", "account_key",
-      "auth_key", "client_key", "server_key", "authorization", "cookie",      "signature"};
+  static constexpr std::array<std::string_view, 19> kParts = {
+      "pass",       "pwd",           "secret",     "token",       "credential",  "apikey",   "api_key",
+      "api-key",    "access_key",    "access-key", "private_key", "account_key", "auth_key", "client_key",
+      "server_key", "authorization", "cookie",     "signature",   ".salt"};
   static constexpr std::array<std::string_view, 11> kHarmless = {"password_encryption",
                                                                  "md5_password_warnings",
                                                                  "pgpass",

@@ -123,12 +123,12 @@ void warn_of_lost_durability(const Progress& progress, const std::vector<wire::C
   }
 }
 
-Outcome<void> validate_on_members(ClusterAction& action, const std::string& config, bool force) {
+Outcome<void> validate_on_members(ClusterAction& action, const std::string& config, const ConfigOptions& options) {
   const ConfigVerdict verdict = check_config(action, action.before.names(), config);
   for (const std::string& warning : verdict.warnings) action.progress().warn(warning);
-  if (!force && !verdict.errors.empty()) {
+  if (!options.force && !verdict.errors.empty()) {
     return give_up(Exit::refused, "the configuration was not changed: " + join(verdict.errors, "; "),
-                   "correct the value or install what is missing on those members; --force stores it anyway");
+                   std::string("correct the value or install what is missing on those members") + (options.part_of_plan ? "" : "; --force stores it anyway"));
   }
   for (const std::string& error : verdict.errors) action.progress().warn(error);
   return {};
@@ -268,7 +268,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   const auto role_change = check_role_change(action, *current, patched->json, options.force);
   if (!role_change) return std::unexpected(role_change.error());
   if (access || std::ranges::any_of(*changes, is_validated_by_members)) {
-    if (auto valid = validate_on_members(action, patched->json, options.force); !valid) return std::unexpected(valid.error());
+    if (auto valid = validate_on_members(action, patched->json, options); !valid) return std::unexpected(valid.error());
   }
   if (progress.dry_run()) {
     progress.plan("would change\n" + describe_changes(*changes));

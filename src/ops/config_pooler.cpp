@@ -70,11 +70,10 @@ Outcome<void> await_pooler_settings(ClusterAction& action, const wire::JsonValue
     }
     confirmed.push_back(pooler);
   }
-  if (confirmed.empty()) {
-    action.progress().warn("no pooler has confirmed the settings; each pooler reads them when it starts");
-  } else {
-    action.context.progress.phase("pooler settings confirmed by " + join(confirmed, ", "));
-  }
+  if (!confirmed.empty()) action.context.progress.phase("pooler settings confirmed by " + join(confirmed, ", "));
+  if (const std::string absent = support->absent_poolers(*action.deployment); !absent.empty() || confirmed.empty())
+    action.progress().warn((absent.empty() ? "no pooler has confirmed the settings" : absent) +
+                           "; a pooler reads the settings when it starts");
   return {};
 }
 

@@ -1,5 +1,9 @@
 #include "ops/config_status.h"
 
+#include <fmt/format.h>
+
+#include <algorithm>
+
 #include "wire/access_settings.h"
 
 namespace pgdba::ops {
@@ -11,6 +15,14 @@ std::vector<std::string> ConfigStatus::poolers_behind() const {
     if (revision.as_integer().value_or(stored) < stored) out.push_back("pooler " + name);
   }
   return out;
+}
+
+std::string ConfigStatus::absent_poolers(const Deployment& deployment) const {
+  const size_t registered = status["poolers"].entries().size();
+  const size_t known = std::max<size_t>(deployment.pooler_count(), status.boolean("generated") ? 1 : 0);
+  if (registered >= known) return "";
+  return fmt::format("{} of {} poolers {} not running", known - registered, known,
+                     known - registered == 1 ? "is" : "are");
 }
 
 Outcome<ConfigStatus> query_config_status(ClusterAction& action, const Sight& cluster) {

@@ -15,6 +15,8 @@ struct ConfigStatus {
 
   // The registered poolers that have not received the stored configuration, as "pooler NAME".
   [[nodiscard]] std::vector<std::string> poolers_behind() const;
+  // "1 of 4 poolers is not running"; empty if all that are known are registered.
+  [[nodiscard]] std::string absent_poolers(const Deployment& deployment) const;
 };
 
 Outcome<ConfigStatus> query_config_status(ClusterAction& action, const Sight& cluster);

@@ -21,11 +21,11 @@ FROM pg_config WHERE name = 'PKGLIBDIR')";
 
 // The files, unlike the session, show values that await a restart and omit those of a role or database.
 constexpr const char* kConfiguredQuery = R"(
-SELECT name, s.context = 'postmaster' AS restart,
+SELECT name, s.context = 'postmaster' AS restart, s.context <> 'postmaster' AND f.error IS NOT NULL AS rejected,
   coalesce(f.setting, CASE WHEN s.setting = s.boot_val THEN current_setting(s.name) ELSE s.boot_val END) AS value,
   CASE WHEN f.sourcefile IS NULL THEN 'default' WHEN f.sourcefile LIKE '%/postgresql.auto.conf' THEN 'alter_system'
     WHEN f.sourcefile = current_setting('config_file') THEN 'main' ELSE 'included' END AS source
-FROM pg_settings s FULL JOIN (SELECT DISTINCT ON (1) lower(name) AS name, setting, sourcefile FROM pg_file_settings
+FROM pg_settings s FULL JOIN (SELECT DISTINCT ON (1) lower(name) AS name, setting, sourcefile, error FROM pg_file_settings
   ORDER BY 1, seqno DESC) f USING (name))";
 
 std::string system_files_query(const std::string& cgroups) {
@@ -85,9 +85,9 @@ std::vector<MemberSurvey> survey_members(ClusterAction& action) {
     member.has_statements_library = installation->boolean(0, "library").value_or(false);
     member.has_statements_extension = installation->boolean(0, "extension").value_or(false);
     for (size_t row = 0; row < settings->size(); ++row) {
-      member.settings[text_at(*settings, row, "name")] = {text_at(*settings, row, "value"),
-                                                          text_at(*settings, row, "source"),
-                                                          settings->boolean(row, "restart").value_or(false)};
+      member.settings[text_at(*settings, row, "name")] = {
+          text_at(*settings, row, "value"), text_at(*settings, row, "source"),
+          settings->boolean(row, "restart").value_or(false), settings->boolean(row, "rejected").value_or(false)};
     }
     const auto resources = measure_member(action, connections, i, text_at(*installation, 0, "cgroups"));
     if (!resources) member.problem = resources.error().text;

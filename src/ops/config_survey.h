@@ -12,6 +12,7 @@ struct ConfiguredSetting {
   std::string value;   // in effect after the next restart
   std::string source;  // "default", "main" (the generated postgresql.conf), "included" or "alter_system"
   bool needs_restart = false;
+  bool is_rejected = false;  // known only for a setting that needs no restart
 };
 
 struct MemberSurvey {

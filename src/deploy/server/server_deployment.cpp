@@ -26,6 +26,10 @@ void ServerDeployment::check_poolers(Context& context, Sight& status, Duration t
   add_pooler_findings(context.loop, node_, timeout, status);
 }
 
+size_t ServerDeployment::pooler_count() const {
+  return node_.poolers.size() + static_cast<size_t>(std::ranges::count_if(node_.servers, &Server::has_data));
+}
+
 Hints ServerDeployment::hints(const std::string& service) const {
   const std::string where = service.empty() ? "" : fmt::format("   (on {})", service);
   const std::string start = "sudo pgdba node start" + (target().named_explicitly ? " --cluster " + node_.cluster : "");

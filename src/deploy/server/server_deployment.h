@@ -18,6 +18,7 @@ class ServerDeployment final : public ExternalDeployment {
   LocalFiles files() const override;
   std::vector<CertificateExpiry> certificates(Context& context) const override;
   Outcome<Connections> connections() const override;
+  size_t pooler_count() const override;
   DnsNames dns_names() const override { return node_.dns_names(); }
   Outcome<PsqlLaunch> psql(Context& context) const override;
   Outcome<void> check_not_a_copy(net::Loop& loop) const override;

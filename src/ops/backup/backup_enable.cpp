@@ -169,7 +169,7 @@ void report_key(const Progress& progress, const Setup& setup) {
         "hosts: if they are lost, nothing can be restored without it:\n\n  PGDBA_BACKUP_KEY={}\n",
         setup.repository.plan.stanza, key.reveal()));
   } else if (setup.given_key) {
-    progress.say("The new backups are encrypted with the key from PGDBA_BACKUP_KEY.");
+    progress.say("The new backups are encrypted with the key that you provided.");
   } else if (!key.empty()) {
     progress.say(
         "The backups are encrypted with the existing key. If you have no copy, save repo1-cipher-pass from "

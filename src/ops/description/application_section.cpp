@@ -23,10 +23,22 @@ SELECT 'databases' AS kind, datname AS name FROM pg_database WHERE NOT datistemp
 UNION ALL SELECT 'roles', rolname FROM pg_roles
 WHERE rolname !~ '^(pg_|pgdba_)' AND rolname NOT IN (current_user, 'postgres', 'replicator', 'rewinder') ORDER BY 1, 2)";
 
+// Attributes and grants that `app create` neither gives nor takes away. {0} and {1} are the owner and the reader.
+constexpr std::string_view kDeviationsQuery = R"(
+SELECT format('%s has %s', rolname, attribute) AS deviation FROM pg_roles, LATERAL (VALUES
+  ('SUPERUSER', rolsuper), ('CREATEROLE', rolcreaterole), ('REPLICATION', rolreplication), ('BYPASSRLS', rolbypassrls),
+  ('NOLOGIN', NOT rolcanlogin), ('CREATEDB', rolcreatedb AND rolname = {1})) AS attributes(attribute, present)
+WHERE present AND rolname IN ({0}, {1})
+UNION ALL
+SELECT format('%s can write to %s', rolname, min(c.oid::regclass::text)) FROM pg_roles r, pg_class c
+WHERE rolname = {1} AND NOT rolsuper AND relkind IN ('r', 'p') AND relpersistence <> 't'
+  AND relnamespace <> 'pg_catalog'::regnamespace AND has_table_privilege(r.oid, c.oid, 'INSERT, UPDATE, DELETE, TRUNCATE')
+GROUP BY rolname)";
+
 struct AppDatabase {
   DatabaseLocale locale;
   std::map<std::string, bool> extensions;  // true: another one needs it
-  std::vector<std::string> privilege_repairs;
+  std::vector<std::string> privilege_repairs, deviations;
 };
 
 // Reads the applications on the primary.
@@ -78,6 +90,12 @@ Result<AppDatabase> AppSurvey::read_database(const AppState& app) {
     const std::string name(extensions->text(row, "name").value_or(""));
     out.extensions[name] = name == "plpgsql" || extensions->boolean(row, "needed") == true;
   }
+  const auto deviations =
+      database.query(fmt::format(kDeviationsQuery, net::quote_literal(app.name),
+                                 net::quote_literal(app.reader == AppRoleState::complete ? app.reader_name() : "")));
+  if (!deviations) return std::unexpected(deviations.error());
+  for (size_t row = 0; row < deviations->size(); ++row)
+    out.deviations.emplace_back(deviations->text(row, "deviation").value_or(""));
   return locale_of(app.name)
       .and_then([&](DatabaseLocale locale) {
         out.locale = std::move(locale);
@@ -118,7 +136,7 @@ Outcome<wire::JsonValue> AppSurvey::describe(std::vector<std::string>& omissions
     if (app.reader == AppRoleState::complete) fields.set("read_only", true);
     if (app.owner_creates_databases) fields.set("createdb", true);
     if (app.routes_reads) fields.set("route_reads", true);
-    if (!database->privilege_repairs.empty()) fields.set("standard_privileges", false);
+    if (!database->privilege_repairs.empty() || !database->deviations.empty()) fields.set("standard_privileges", false);
     out.set(app.name, fields);
   }
   return out;
@@ -161,6 +179,8 @@ Result<AppStep> AppSurvey::compare_app(const DescribedApp& app, DescriptionCompa
   if (!app.read_only && state->reader == AppRoleState::complete) out.kept.push_back({path + ".read_only", true, true});
   if (repairs)
     out.changes.push_back({path + ".standard_privileges", false, true, join(database->privilege_repairs, "; ")});
+  if (app.standard_privileges && !database->deviations.empty())
+    out.overrides.push_back({path + ".standard_privileges", false, true, join(database->deviations, "; ")});
   change(".createdb", state->owner_creates_databases, app.createdb);
   change(".route_reads", state->routes_reads, app.route_reads);
   step.statements = app_option_statements(*state, app.createdb, app.route_reads);

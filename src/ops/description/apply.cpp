@@ -125,14 +125,22 @@ Outcome<void> ApplyCommand::run_steps() {
 
 Outcome<void> ApplyCommand::verify(const Description& description) {
   auto after = compare_cluster(steps_, options_.target, description);
+  // The leader creates a slot in the background, and a logical one possibly only after a restart.
+  const auto awaits_slots = [&] {
+    return after && !after->comparison.missing_slots.empty() && after->comparison.pending_restart.empty();
+  };
+  for (Wait wait(context_.loop.after(30s), 250ms, 2s);
+       awaits_slots() && wait.more(progress_, "the leader is creating slots");)
+    after = compare_cluster(steps_, options_.target, description);
   if (!after) return std::unexpected(after.error());
   std::vector<std::string> remaining;
   for (const Difference& change : after->comparison.changes) remaining.push_back(change.path);
+  if (awaits_slots()) remaining.push_back("the slots " + join(after->comparison.missing_slots, ", "));
   after->comparison.changes = std::move(result_.comparison.changes);
   result_.comparison = std::move(after->comparison);
   if (remaining.empty()) return {};
   return give_up(Exit::partly, "the cluster still differs from the file in " + join(remaining, ", "),
-                 "the same command again");
+                 "pgdba status   (then run the same command again)");
 }
 
 Outcome<void> ApplyCommand::run(const Description& description) {

@@ -3,6 +3,7 @@
 #include "base/text.h"
 #include "deploy/initial_config.h"
 #include "ops/description/local_overrides.h"
+#include "ops/description/primary_checks.h"
 
 namespace pgdba::ops {
 
@@ -87,6 +88,8 @@ Outcome<DescriptionPlan> compare_cluster(Context& context, const deploy::TargetO
   }
   action.act.emplace(action.deployment->identity());
   if (description.sections.contains("parameters")) compare_member_settings(action, description, settings, out);
+  if (auto checked = check_against_primary(action, description, settings, out); !checked)
+    return std::unexpected(checked.error());
   if (description.sections.contains("pooler")) compare_pooler_settings(action, cluster->support, description, out);
   if (compares("applications")) {
     auto steps = compare_applications(action, description.applications, out);

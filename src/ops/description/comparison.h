@@ -17,13 +17,17 @@ struct Difference {
 
 struct DescriptionComparison {
   std::vector<Difference> changes;           // `apply` makes them
-  std::vector<Difference> overrides;         // local settings, which only the operator changes
+  std::vector<Difference> overrides;         // only the operator changes them
   std::vector<Difference> kept;              // omitted by the file, and left as they are
   std::vector<std::string> pending_restart;  // members
+  std::vector<std::string> missing_slots;    // declared, but not on the primary
   std::vector<std::string> unchecked;        // what could not be compared, and why
   std::vector<std::string> blockers;         // why `apply` would refuse
 
-  [[nodiscard]] bool drift() const { return !changes.empty() || !overrides.empty() || !pending_restart.empty(); }
+  [[nodiscard]] bool drift() const {
+    return !changes.empty() || !overrides.empty() || !pending_restart.empty() || !missing_slots.empty() ||
+           !blockers.empty();
+  }
 };
 
 }  // namespace pgdba::ops

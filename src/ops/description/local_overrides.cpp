@@ -19,9 +19,12 @@ void compare_member_settings(ClusterAction& action, const Description& descripti
       continue;
     }
     for (const auto& [name, setting] : member.settings) {
-      if (setting.source != "alter_system") continue;
       const wire::JsonValue wanted = settings.wanted(description, {"parameters", name});
-      if (same_setting_value(setting.value, wanted)) continue;
+      const bool equal = same_setting_value(setting.value, wanted);
+      if (equal && setting.is_rejected)
+        out.overrides.push_back(
+            {std::string(kPrefix) + name, {}, without_secrets(name, wanted), "PostgreSQL rejects the value", host});
+      if (equal || setting.source != "alter_system") continue;
       out.overrides.push_back({std::string(kPrefix) + name, without_secrets(name, setting.value),
                                without_secrets(name, wanted), "ALTER SYSTEM", host});
     }
@@ -36,14 +39,8 @@ void compare_member_settings(ClusterAction& action, const Description& descripti
 void compare_pooler_settings(ClusterAction& action, const ConfigStatus& support, const Description& description,
                              DescriptionComparison& out) {
   const wire::JsonValue& reports = support.status["pooler_settings"];
-  if (reports.entries().empty() && support.status.boolean("generated"))
-    out.unchecked.emplace_back("the poolers' local files: no pooler is registered");
-  Sight status = action.before;
-  action.deployment->check_poolers(action.context, status, 2s);
-  for (const model::Condition& condition : status.conditions) {
-    if (condition.is_any_of({"pooler_down", "other_pooler_down"}))
-      out.unchecked.push_back("a pooler's local file: " + condition.text);
-  }
+  if (const std::string absent = support.absent_poolers(*action.deployment); !absent.empty())
+    out.unchecked.push_back("all local pooler files: " + absent);
   for (const auto& [pooler, json] : reports.entries()) {
     if (json.is_null()) out.unchecked.push_back(fmt::format("pooler {}: it runs an older version of pgdba", pooler));
     const wire::PoolerSettingsReport report = wire::parse_pooler_settings_report(json);

@@ -68,7 +68,8 @@ wire::JsonValue yaml_as_json(const YamlNode& node) {
 }
 
 bool DescriptionReader::expect(const YamlItem& item, bool holds, std::string_view expected) {
-  if (!holds) mistake(item, fmt::format("expected {}, got {}", expected, conf::describe(item.second)));
+  const char* hint = item.second.text.contains("\u00a0") ? "; replace the no-break spaces with ordinary ones" : "";
+  if (!holds) mistake(item, fmt::format("expected {}, got {}{}", expected, conf::describe(item.second), hint));
   return holds;
 }
 
@@ -119,7 +120,7 @@ DescriptionReader::Handler DescriptionReader::flag(auto& out) {
 
 DescriptionReader::Handler DescriptionReader::texts(std::vector<std::string>& out) {
   return [this, &out](const YamlItem& item) {
-    if (!expect(item, item.second.kind == YamlKind::list, "a list, or [] for none")) return;
+    if (!expect(item, item.second.kind == YamlKind::list, "a list")) return;
     for (const YamlNode& element : item.second.list) text(out.emplace_back())({item.first, element});
   };
 }
@@ -162,8 +163,11 @@ void DescriptionReader::read_cluster_settings(const YamlItem& item, const KeyPat
 
 void DescriptionReader::read_access(const YamlItem& item) {
   const Handler rules = [this](const YamlItem& entry) {
+    if (entry.second.is_null()) return add_setting({"access", entry.first}, entry, {});
     std::vector<std::string> lines;
     texts(lines)(entry);
+    if (entry.first == "pg_hba" && entry.second.kind == YamlKind::list && lines.empty())
+      mistake(entry, "an empty list would not reject clients; write null for the default, which admits every role");
     add_setting({"access", entry.first}, entry, wire::JsonValue::List(lines.begin(), lines.end()));
   };
   const Handler value = [this](const YamlItem& entry) {
@@ -174,6 +178,9 @@ void DescriptionReader::read_access(const YamlItem& item) {
 }
 
 void DescriptionReader::read_slot(const YamlItem& item) {
+  if (item.second.is_null() && !item.second.is_blank)
+    return mistake(item,
+                   fmt::format("a file cannot drop a slot; use: pgdba cluster config set slots.{}=null", item.first));
   wire::JsonValue slot = wire::JsonValue::object();
   const Handler word = [&](const YamlItem& entry) {
     std::string value;

@@ -7,8 +7,10 @@
 #include <ranges>
 #include <span>
 
+#include "base/postgres_versions.h"
 #include "base/text.h"
 #include "base/units.h"
+#include "conf/effective.h"
 #include "conf/patroni_keys.h"
 #include "doctor/redact.h"
 #include "ops/config_pooler.h"
@@ -91,6 +93,14 @@ JsonValue replacement_of(const JsonValue& current, JsonValue wanted) {
   return wanted;
 }
 
+// Includes the parameters that the agents would replace, because the cluster would then never match the file.
+std::vector<std::string> unusable_values(const std::string& config) {
+  std::vector<std::string> out = wire::check_dynamic_config(config);
+  if (const auto reading = wire::parse_dynamic_config(config))
+    out.append_range(conf::effective_parameters({}, reading->config, kNewestMajor * 10000).warnings);
+  return out;
+}
+
 JsonValue value_in(const auto& entries, const KeyPath& path) {
   const auto found = entries.find(path);
   return found == entries.end() ? JsonValue() : found->second.value;
@@ -120,7 +130,9 @@ StoredSettings::StoredSettings(const Inputs& inputs) : config_(inputs.config) {
 
   // The value that the default of strict mode has set is not the operator's.
   collect(wire::parse_json_value(wire::suspend_strict_default(compact_json(config_))).value_or(config_), {}, current_);
-  if (inputs.generated && !config_[wire::kAccessKey].boolean("pg_hba")) current_.erase({"access", "pg_hba"});
+  if (config_["postgresql"]["pg_hba"] == JsonValue::list() ||
+      (inputs.generated && !config_[wire::kAccessKey].boolean("pg_hba")))
+    current_.erase({"access", "pg_hba"});
 
   collect(inputs.initial_config, {}, defaults_);
   collect(config_[wire::kTuningKey], {"postgresql", "parameters"}, defaults_);
@@ -225,8 +237,8 @@ std::vector<std::string> StoredSettings::value_problems(const Description& descr
   const std::string before = compact_json(config_);
   const auto after = wire::patch_config(before, compact_json(patch));
   if (!after) return {after.error().text};
-  const std::vector<std::string> known = wire::check_dynamic_config(before);
-  std::vector<std::string> out = wire::check_dynamic_config(after->json);
+  const std::vector<std::string> known = unusable_values(before);
+  std::vector<std::string> out = unusable_values(after->json);
   std::erase_if(out, [&](const std::string& problem) { return std::ranges::contains(known, problem); });
   for (std::string& problem : out) {
     const auto cause = std::ranges::find_if(description.settings, [&](const auto& setting) {
@@ -265,6 +277,7 @@ Outcome<StoredSettings::Plan> StoredSettings::compare(const Description& descrip
     if (!same_setting_value(current, value)) {
       set_at_path(plan.patch, stored_path(path), replacement_of(current, value));
       if (omitted) difference.note = "the default";
+      if (difference.path == "access.pg_hba" && value.is_null()) difference.note = "every role can then log in";
       out.changes.push_back(std::move(difference));
     } else if (omitted && stays_if_omitted(path) && !same_setting_value(current, value_in(defaults_, path))) {
       out.kept.push_back(std::move(difference));

@@ -52,6 +52,8 @@ def test_round_trip_of_servers_with_a_pooler_host(servers):
     (override,) = wait_until("the pooler host's report", 30, lambda: cluster.diff(exported, code=7)["overrides"])
     assert (override["current"], override["wanted"]) == ("9", 33) and app.address in override["host"]
     assert "transaction_recovery|off|" in app.command(*show).out
+    app.pgdba("node", "stop", "--yes")
+    assert "1 of 3 poolers is not running" in cluster.diff(exported, code=6)["unchecked"][0]
 
     create(other)
     check_new_cluster_matches(Described(functools.partial(other.pgdba, code=None, seconds=180), other.home), exported)
@@ -108,6 +110,29 @@ def test_drift_that_apply_repairs_or_only_reports(fresh):
     assert fresh.primary().sql("select has_database_privilege('shop_ro', 'shop', 'connect')") == ("t",)
     fresh.act("stop", replica.name)
     assert replica.name in cluster.diff(text, code=6)["unchecked"][0]
+
+
+def test_a_slot_is_created_and_never_replaced(fresh):
+    cluster = described(fresh)
+    for slot, reason in (("{database: typo, plugin: pgoutput}", "database typo does not exist"), ("{database: postgres, plugin: pgouput}", "could not load")):
+        assert reason in cluster.apply(f"slots: {{cdc: {slot}}}", code=3)["error"]
+    cluster.apply("slots: {cdc: {database: shop, plugin: pgoutput}}\napplications: {shop: }\nparameters: {wal_level: logical}", "--restart")
+    fresh.primary().sql("select pg_create_logical_replication_slot('undeclared', 'test_decoding')", 30)
+    for text, code in (("slots: {cdc: null}", 2), ("slots: {cdc: {}}", 3), ("slots: {cdc: {database: shop, plugin: test_decoding}}", 3),
+                       ("slots: {undeclared: {type: physical}}", 3), ("parameters: {wal_level: replica}", 3)):
+        assert "slot" in cluster.apply(text, "--restart", code=code)["error"]
+    assert fresh.primary().sql("select plugin from pg_replication_slots where slot_name = 'cdc'") == ("pgoutput",)
+
+
+def test_wider_rights_and_rejected_values_are_drift(fresh):
+    cluster = described(fresh)
+    text = "applications: {shop: {read_only: true}}\nparameters: {shared_preload_libraries: auto_explain, auto_explain.log_min_duration: 1s}"
+    cluster.apply(text, "--restart")
+    assert not cluster.diff(text)["drift"]
+    ask(fresh.pooled("shop").conninfo(name="test"), "create table orders (); grant insert on orders to shop_ro; alter role shop createrole")
+    (override,) = cluster.diff(text, code=7)["overrides"]
+    assert override["note"] == "shop has CREATEROLE; shop_ro can write to public.orders" and not cluster.diff(cluster.export())["drift"]
+    assert "PostgreSQL rejects the value" in [each["note"] for each in cluster.apply(text.replace("1s", "fast"))["overrides"]]
 
 
 def test_a_file_never_changes_the_role_or_the_pause(fresh):

@@ -50,7 +50,8 @@ def play(app, *options, code=0):
 
 def test_the_role_creates_the_cluster_and_then_changes_nothing(hosts, store):
     app, db1, db2 = hosts["app"], hosts["db1"], hosts["db2"]
-    assert all(play(app)[1][name] > 0 for name in SERVERS)
+    changed = play(app)[1]
+    assert all(changed[name] > 0 for name in SERVERS)
     status = db2.pgdba("status", "--check").out
     assert len(db2.pgdba("status", "-o", "json").json()["members"]) == 3, status
     url = db2.pgdba("app", "url", "shop").out.strip()

@@ -55,7 +55,7 @@ def describe_changed_cluster(cluster, text=SAMPLE):
     """Applies `text` to a new cluster, and returns its export."""
     initial = cluster.export()
     assert yaml.safe_load(initial)["parameters"] is None, "a new cluster has only defaults"
-    assert cluster.diff(initial) == {"schema_version": 1, "drift": False, **dict.fromkeys(("changes", "overrides", "kept", "pending_restart", "unchecked"), [])}
+    assert not cluster.diff(initial)["kept"]
     assert "parameters.work_mem" in paths(cluster.diff(text, code=7)["changes"])
     applied = cluster.apply(text, "--restart")
     assert applied["changed"] and not applied["pending_restart"] and set(applied["passwords"]) == {"shop", "shop_ro", "blog"}

@@ -39,6 +39,8 @@ TEST(Description, AMistakeHasItsLineAndASuggestion) {
            {"access:\n  require_tls: yes", "c.yml:2: access.require_tls"},
            {"parameters:\n  jit: on\n  JIT: off", "c.yml:3: JIT: it is given twice"},
            {"cluster:\n  synchronous_mode:\n  ttl: 5", "c.yml:2: synchronous_mode: the value is missing"},
+           {"access:\n  pg_hba: []", "c.yml:2: pg_hba: an empty list would not reject clients"},
+           {"parameters:\n  max_connections: 5", "c.yml:2: postgresql.parameters.max_connections: expected"},
            {"pooler:\npooler:", "c.yml:2: \"pooler\" is given twice"},
            {"applications:\n  shop:\n    password: hunter22", "c.yml:3: password: a secret must be a reference"},
            {"backup:\n  repo: backups", "c.yml:1: backup: repo must be an absolute directory"},
