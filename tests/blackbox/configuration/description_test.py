@@ -129,7 +129,8 @@ def test_wider_rights_and_rejected_values_are_drift(fresh):
     text = "applications: {shop: {read_only: true}}\nparameters: {shared_preload_libraries: auto_explain, auto_explain.log_min_duration: 1s}"
     cluster.apply(text, "--restart")
     assert not cluster.diff(text)["drift"]
-    ask(fresh.pooled("shop").conninfo(name="test"), "create table orders (); grant insert on orders to shop_ro; alter role shop createrole")
+    for statement in ("create table orders ()", "grant insert on orders to shop_ro", "alter role shop createrole"):
+        ask(fresh.pooled("shop").conninfo(name="test"), statement)
     (override,) = cluster.diff(text, code=7)["overrides"]
     assert override["note"] == "shop has CREATEROLE; shop_ro can write to public.orders" and not cluster.diff(cluster.export())["drift"]
     assert "PostgreSQL rejects the value" in [each["note"] for each in cluster.apply(text.replace("1s", "fast"))["overrides"]]
