@@ -93,6 +93,36 @@ void add_repair_commands(CLI::App& group, Parsed& parsed) {
   }
 }
 
+void add_create_command(CLI::App& group, Parsed& parsed) {
+  CLI::App* command = nullptr;
+  auto create = add_node_command(group, parsed, "create", "Create a cluster with this server as its first node",
+                                 print_setup<deploy::node_create>, command);
+  command->add_option("--cluster", create->cluster, "Cluster name; required without --standby-of")->type_name("NAME");
+  command
+      ->add_option("--data-dir", create->data_dir,
+                   "Data directory of a stopped PostgreSQL server to adopt as the first node, with its data")
+      ->type_name("DIR");
+  command
+      ->add_option("--standby-of", create->token,
+                   "Create a second site with a token from `node token --standby`; - reads it from standard input")
+      ->type_name("TOKEN")
+      ->check([](const std::string& text) { return text.empty() ? "the token is empty" : ""; })
+      ->excludes("--data-dir");
+  command
+      ->add_flag("--allow-collation-mismatch", create->allow_collation_mismatch,
+                 "Continue even if libc or ICU collation versions differ from the first site's")
+      ->needs("--standby-of");
+  command->add_flag(
+      "--require-tls", create->require_tls,
+      "Require TLS from other machines; this is the default, except that a second site follows the first");
+  command
+      ->add_option("--service-name", create->service_names,
+                   "DNS name to include in every pooler's certificate; can be repeated")
+      ->type_name("NAME")
+      ->allow_extra_args(false);
+  add_self(*command, *create, parsed);
+}
+
 }  // namespace
 
 std::shared_ptr<deploy::NodeOptions> add_node_command(CLI::App& group, Parsed& parsed, const char* name,
@@ -123,32 +153,7 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
       "Three servers:\n  db1$ sudo pgdba node create --cluster prod     prints the join command for the other servers\n"
       "  db2$ sudo pgdba node join pgdba1.…\n  db3$ sudo pgdba node join pgdba1.…");
   CLI::App* command = nullptr;
-  auto create = add_node_command(*group, parsed, "create", "Create a cluster with this server as its first node",
-                                 print_setup<deploy::node_create>, command);
-  command->add_option("--cluster", create->cluster, "Cluster name; required without --standby-of")->type_name("NAME");
-  command
-      ->add_option("--data-dir", create->data_dir,
-                   "Data directory of a stopped PostgreSQL server to adopt as the first node, with its data")
-      ->type_name("DIR");
-  command
-      ->add_option("--standby-of", create->token,
-                   "Create a second site with a token from `node token --standby`; - reads it from standard input")
-      ->type_name("TOKEN")
-      ->check([](const std::string& text) { return text.empty() ? "the token is empty" : ""; })
-      ->excludes("--data-dir");
-  command
-      ->add_flag("--allow-collation-mismatch", create->allow_collation_mismatch,
-                 "Continue even if libc or ICU collation versions differ from the first site's")
-      ->needs("--standby-of");
-  command->add_flag(
-      "--require-tls", create->require_tls,
-      "Require TLS from other machines; this is the default, except that a second site follows the first");
-  command
-      ->add_option("--service-name", create->service_names,
-                   "DNS name to include in every pooler's certificate; can be repeated")
-      ->type_name("NAME")
-      ->allow_extra_args(false);
-  add_self(*command, *create, parsed);
+  add_create_command(*group, parsed);
   auto join = add_node_command(*group, parsed, "join", "Add this server to the cluster that issued the token",
                                print_setup<deploy::node_join>, command);
   command

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "base/error.h"
+#include "base/time.h"
 #include "deploy/server/node_file.h"
 
 namespace pgdba::deploy {

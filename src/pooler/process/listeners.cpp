@@ -17,6 +17,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/host_port.h"
 #include "os/files.h"
 
 namespace pgdba::pooler {
@@ -155,7 +156,7 @@ Result<void> Listeners::open_tcp(const conf::PoolerSettings& settings, std::vect
     for (const addrinfo* each = list; each != nullptr; each = each->ai_next) {
       std::array<char, NI_MAXHOST> host{};
       ::getnameinfo(each->ai_addr, each->ai_addrlen, host.data(), host.size(), nullptr, 0, NI_NUMERICHOST);
-      const std::string text = each->ai_family == AF_INET6 ? fmt::format("[{}]:{}", host.data(), port) : fmt::format("{}:{}", host.data(), port);
+      const std::string text = url_host(host.data()) + ":" + port;
       if (!settings.so_reuseport && workers > 1) {
         // The workers share the port among themselves. Another process must not come to share it by accident.
         // This socket must not listen, because closing it would reset the connections in its queue.

@@ -53,7 +53,7 @@ Outcome<ServiceNameReport> update_service_names(Context& context, dcs::Store& st
   if (names.size() > kMaxServiceNames)
     return give_up(Exit::refused, fmt::format("a cluster can have at most {} service names", kMaxServiceNames),
                    "sudo pgdba node service-name remove NAME --cluster " + node.cluster);
-  const ServiceNameReport report{names, names != current->list.names, {}};
+  ServiceNameReport report{names, names != current->list.names, {}};
   if (!report.changed || context.progress.dry_run()) return report;
   if (change == NameChange::remove) {
     const auto confirmed = context.progress.confirm(
