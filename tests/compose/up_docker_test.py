@@ -272,7 +272,7 @@ def test_a_description_recreates_the_cluster(cluster):
 
     def renew():
         pgdba(cluster, "down --purge --delete-volume pgdba_backup --yes")
-        pgdba(cluster, "up")
+        pgdba(cluster, "up --docker")
 
     renew()
     pgdba(cluster, "backup enable --yes")

@@ -6,6 +6,7 @@
 #include <ranges>
 
 #include "base/text.h"
+#include "deploy/admin_session.h"
 #include "ops/app/superuser_access.h"
 #include "wire/pooler_section.h"
 #include "wire/site_json.h"
