@@ -6,6 +6,7 @@ import signal
 import psycopg
 import pytest
 
+from harness.manual import manual
 from harness.waiting import wait_until
 
 
@@ -33,7 +34,8 @@ def local_line(cluster, line):
 
 def test_local_files_precede_the_cluster_and_the_cluster_the_generated_file(cluster):
     try:
-        assert "confirmed by" in config_set(cluster, "pooler.default_pool_size=50", "pooler.log_stats=false")
+        command = manual("pgdba cluster config set pooler.NAME=VALUE", NAME="default_pool_size", VALUE="50")
+        assert "confirmed by" in cluster.run(*command.split()[1:], "pooler.log_stats=false", "--yes").err
         assert (shown(cluster, "default_pool_size"), shown(cluster, "log_stats")) == ("50", "0")
         with local_line(cluster, "default_pool_size = 7"):
             wait_until("the reload", 10, lambda: shown(cluster, "default_pool_size") == "7")

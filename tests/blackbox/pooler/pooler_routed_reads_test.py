@@ -212,7 +212,8 @@ def test_max_staleness_bounds_what_a_stalled_replica_serves(shop):
             price = shop.raise_price()
             assert current.sql(where) == [("f", price)]
             wait_until("the default limit moves the client", 30, lambda: older.sql(where) == [("f", price)])
-            assert tolerant.sql(where) == [("t", "1")]
+            # No read waits for a replica that is behind, so one that needs a new server connection runs on the primary.
+            wait_until("the tolerant client reads the old row", 5, lambda: tolerant.sql(where) == [("t", "1")])
             tolerant.sql("set pgdba.max_staleness = 0")
             assert tolerant.sql(where) == [("f", price)]
         wait_until("the client returns to a replica", 30, lambda: current.sql(where) == [("t", price)])
