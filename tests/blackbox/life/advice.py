@@ -27,10 +27,7 @@ def commands_in(text, names):
 def printed_on(life, machine):
     """Pairs of a machine and a command. An unfinished upgrade is the operator's decision, unless `doctor` calls it urgent."""
     machines = {member.name: member.machine for member in life.environment.members}
-    status = life.status(machine)
-    # The only synchronous standby leaves this restart to the operator, as it is between an upgrade and its end.
-    restarts = [each["text"] for each in status.get("conditions", ()) if each["code"] == "slot_copy_needs_restart"]
-    for problem in (*status.get("problems", ()), *restarts):
+    for problem in life.status(machine).get("problems", ()):
         yield from ((machine, command) for command in commands_in(problem.replace(PROGRAM, "pgdba"), machines) if "--finish" not in command)
     for finding in machine.pgdba("doctor", "--json", code=None).json().get("findings", ()):
         command, _, remark = (finding["command"] or "").replace(PROGRAM, "pgdba").partition("   (")
