@@ -95,7 +95,7 @@ def shop(cluster):
     cluster.primary().sql(f"do $$ begin {SCHEMA}; end $$", 30)
     databases = {"postgres": "role=primary", "current": "dbname=postgres role=replica max_staleness=0", "older": "dbname=postgres role=replica",
                  "session": "dbname=postgres role=replica max_staleness=0 pool_mode=session", "recent": "role=replica max_staleness=0",
-                 "reports": "dbname=postgres role=replica max_staleness=0 primary_fallback=off"}
+                 "reports": "dbname=postgres role=replica max_staleness=0 primary_fallback=off", "tolerant": "dbname=postgres role=replica"}
     with open(cluster.endpoints.passfile) as file, open_folder() as folder:
         password = next(line.split(":")[4].strip() for line in file if ":postgres:" in line)
         pooler = Pooler(folder, databases, f'"postgres" "{password}"\n', pool_mode="transaction", admin_users="postgres", workers=2, cluster_scope=cluster.name,
@@ -205,15 +205,15 @@ def test_a_read_that_a_replica_ends_is_repeated_on_the_primary(shop, fault):
 
 def test_max_staleness_bounds_what_a_stalled_replica_serves(shop):
     where = "select pg_is_in_recovery(), price from shop.prices"
-    with shop.client("current") as current, shop.client("older") as older, shop.client("older", "-c pgdba.max_staleness=1h") as tolerant:
+    # Each client has its own pool: a read that needs a new connection to a replica that is behind runs on the primary.
+    with shop.client("current") as current, shop.client("older") as older, shop.client("tolerant", "-c pgdba.max_staleness=1h") as tolerant:
         for client in (current, older, tolerant):
             wait_until("the client reads from a replica", 30, lambda: client.sql(where) == [("t", "1")])
         with shop.stalled():
             price = shop.raise_price()
             assert current.sql(where) == [("f", price)]
             wait_until("the default limit moves the client", 30, lambda: older.sql(where) == [("f", price)])
-            # No read waits for a replica that is behind, so one that needs a new server connection runs on the primary.
-            wait_until("the tolerant client reads the old row", 5, lambda: tolerant.sql(where) == [("t", "1")])
+            assert tolerant.sql(where) == [("t", "1")]
             tolerant.sql("set pgdba.max_staleness = 0")
             assert tolerant.sql(where) == [("f", price)]
         wait_until("the client returns to a replica", 30, lambda: current.sql(where) == [("t", price)])
