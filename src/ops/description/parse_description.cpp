@@ -194,6 +194,8 @@ void DescriptionReader::read_slot(const YamlItem& item) {
   };
   read_fields(item,
               {{"type", word}, {"database", word}, {"plugin", word}, {"cluster_type", word}, {"failover", failover}});
+  // Even `diff` loads the plugin on the members, so a file must not choose a library outside PostgreSQL's directory.
+  if (slot.text("plugin").contains('/')) mistake(item, "plugin must be the name of an installed plugin, not a path");
   add_setting({"slots", item.first}, item, std::move(slot));
 }
 

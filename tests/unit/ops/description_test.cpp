@@ -41,6 +41,7 @@ TEST(Description, AMistakeHasItsLineAndASuggestion) {
            {"cluster:\n  synchronous_mode:\n  ttl: 5", "c.yml:2: synchronous_mode: the value is missing"},
            {"access:\n  pg_hba: []", "c.yml:2: pg_hba: an empty list would not reject clients"},
            {"parameters:\n  max_connections: 5", "c.yml:2: postgresql.parameters.max_connections: expected"},
+           {"slots:\n  a: {database: d, plugin: /tmp/x.so}", "c.yml:2: a: plugin must be the name of"},
            {"pooler:\npooler:", "c.yml:2: \"pooler\" is given twice"},
            {"applications:\n  shop:\n    password: hunter22", "c.yml:3: password: a secret must be a reference"},
            {"backup:\n  repo: backups", "c.yml:1: backup: repo must be an absolute directory"},
