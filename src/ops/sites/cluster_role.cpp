@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "ops/action.h"
+#include "ops/slot_copies.h"
 #include "ops/standby_cluster.h"
 #include "ops/upgrade/upgrade.h"
 #include "wire/config_json.h"
@@ -93,11 +94,18 @@ Outcome<ClusterRoleChange> change_cluster_role(Context& context, const ClusterRo
   ClusterAction& action = **begun;
   if (action.before.pause) return refuse_in_pause(action);
   if (auto allowed = refuse_during_upgrade(action); !allowed) return std::unexpected(allowed.error());
+  // A promoted cluster creates its declared logical slots.
+  const auto protect_slots = [&](ClusterRoleChange change) {
+    if (options.action != "promote" || context.progress.dry_run()) return change;
+    if (const std::string warning = copy_slots_to_only_standby(action, options.target); !warning.empty())
+      context.progress.warn(warning);
+    return change;
+  };
   if (!wire::site_status_of(action.before).is_null()) {
-    if (standby_section(options).is_null()) return change_site_role(action, options);
+    if (standby_section(options).is_null()) return change_site_role(action, options).transform(protect_slots);
     return give_up(Exit::usage, "this cluster can only replicate from its other site", "pgdba cluster demote");
   }
-  if (options.action != "unlink") return change_standby_section(action, options);
+  if (options.action != "unlink") return change_standby_section(action, options).transform(protect_slots);
   context.progress.say("there is no other site; nothing was changed");
   return ClusterRoleChange{false, action.before.leader.value_or("")};
 }

@@ -6,6 +6,7 @@
 #include <thread>
 
 #include "ops/sites/cluster_role.h"
+#include "ops/slot_copies.h"
 #include "ops/upgrade/upgrade_session.h"
 #include "os/files.h"
 
@@ -121,6 +122,9 @@ Outcome<void> complete_upgrade(UpgradeSession& session) {
     session.summary.wait_s = std::chrono::duration<double>(probe->longest_gap().value_or(0s)).count();
   session.progress().phase(fmt::format("the cluster runs PostgreSQL {}{}", record.to, gap_text(probe.get())));
   probe.reset();
+  if (const std::string warning = copy_slots_to_only_standby(*session.site.action, session.options.target);
+      !warning.empty())
+    session.add_warning(warning);
   if (const auto done = record.completed ? Outcome<void>() : analyze_and_back_up(session); !done)
     return give_up(Exit::partly,
                    "the cluster is upgraded, but its statistics or its first backup are missing: " + done.error().text,

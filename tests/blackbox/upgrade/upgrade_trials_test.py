@@ -138,6 +138,19 @@ def test_a_drained_logical_slot_is_kept(old):
     assert primary.sql("select count(*) from pg_replication_slots where slot_name = 'feed'")[0] == "1"
 
 
+def test_the_only_upgraded_standby_has_the_logical_slots(old):
+    """It never restarts by itself to copy them, so a failover before --finish lost the consumers' changes."""
+    cluster = old(17)
+    manage(cluster, "config", "set", "postgresql.parameters.wal_level=logical", "postgresql.parameters.autovacuum=off")
+    manage(cluster, "restart", "--pending")
+    cluster.wait_healthy().sql("select pg_create_logical_replication_slot('feed', 'test_decoding')", 30)
+    copied = "select count(*) from pg_replication_slots where slot_name = 'feed'"
+    wait_until("both replicas have a copy", 120, lambda: all(node.sql(copied) == ("1",) for node in cluster.replicas()))
+    cluster.wait_healthy().sql("select count(*) from pg_logical_slot_get_changes('feed', null, null)")
+    result = upgrade(cluster, *to(18), "-o", "json").json()
+    assert [node.sql(copied) for node in cluster.nodes.values() if node.name != result["kept"]] == [("1",), ("1",)]
+
+
 def test_a_table_that_cannot_be_analyzed_does_not_prevent_the_backup(old):
     cluster = old(14, nodes=1)
     backups.enable(cluster)
