@@ -20,6 +20,7 @@ from typing import Any, Callable, Iterator
 from blackbox.harness import searches
 
 from . import children, docker, machine
+from .etcd_priority import favored_etcd
 from .frameworks import CTest, Pytest
 from .session import Session
 from .suites import NEWEST_FOR_INSTALLED_PGBACKREST, SCHEDULES, Command, Suite, UnitTests
@@ -83,7 +84,8 @@ def black_box(session: Session, suites: list[Suite], short_lease: bool) -> bool:
         tests = Pytest(selection, ["-n", str(workers)], version_wrapper(suites), environment={"PGDBA_TEST_DIR": directory, "PGDBA_SEED": str(searches.SEED)})
         if tests.selects_nothing():
             return False
-        session.tests(f"black-box tests{' with a short lease' if short_lease else ''} ({', '.join(schedules)})", tests)
+        with favored_etcd(directory) if workers > machine.JOBS else contextlib.nullcontext():
+            session.tests(f"black-box tests{' with a short lease' if short_lease else ''} ({', '.join(schedules)})", tests)
     return True
 
 

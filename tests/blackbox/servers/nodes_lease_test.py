@@ -90,6 +90,7 @@ def silent_after_writes(cluster):
         yield journal
 
 
+@pytest.mark.short_lease  # the replica lease lasts 1.5 s
 class TestSharedServers:
     @pytest.fixture(scope="class")
     def running(self, program):
