@@ -78,7 +78,7 @@ test-sanitize: ## Unit tests and fuzz corpora of the directories without I/O, un
 lint: ## clang-format, clang-tidy, flake8 and mypy on new code; compiles each changed file alone
 	@$(RUN_SUITES) lint
 
-long: ## Everything that is too slow for CI; takes most of a day, and skips the parts that have passed with the same sources
+long: ## Everything that is too slow for CI; takes many hours, and skips the parts that have passed with the same sources
 	@$(RUN_SUITES) long
 
 long-status: ## The last result, commit and time of each part of the targets long and check-all
