@@ -14,6 +14,7 @@
 #include "ops/config_access.h"
 #include "ops/config_check.h"
 #include "ops/config_pooler.h"
+#include "ops/config_slots.h"
 #include "ops/standby_cluster.h"
 #include "ops/yaml_source.h"
 #include "wire/archive_settings.h"
@@ -84,21 +85,6 @@ std::string qualify_parameters(const std::string& patch, const std::string& curr
   wire::JsonValue postgresql = given["postgresql"];
   out.set("postgresql", postgresql.set("parameters", std::move(parameters)));
   return wire::format_json_value(out, JsonStyle::compact);
-}
-
-// On the command line, null always removes a slot. In a PATCH that creates the section, it would declare the slot.
-std::string omit_absent_slots(std::string patch, const std::string& current) {
-  wire::JsonValue given = wire::parse_json_value(patch).value_or(wire::JsonValue());
-  const wire::JsonValue stored = wire::parse_json_value(current).value_or(wire::JsonValue());
-  for (const char* section : {"slots", "permanent_slots", "permanent_replication_slots"}) {
-    if (given[section].as_object() == nullptr || stored[section].as_object() != nullptr) continue;
-    wire::JsonValue declared = wire::JsonValue::object();
-    for (const auto& [name, value] : *given[section].as_object()) {
-      if (!value.is_null()) declared.set(name, value);
-    }
-    patch = wire::format_json_value(given.set(section, std::move(declared)), JsonStyle::compact);
-  }
-  return patch;
 }
 
 bool changes_parameters(const std::vector<wire::ConfigChange>& changes) {
@@ -261,6 +247,9 @@ Done config_set(Context& context, const ConfigOptions& options) {
     return std::ranges::find(old_problems, problem) != old_problems.end();
   });
   if (!problems.empty()) return give_up(Exit::refused, join(problems, "; "), "pgdba cluster config show");
+  // A plan has compared the declarations with the primary's slots.
+  if (auto valid = options.part_of_plan ? Outcome<void>() : check_slot_definitions(*current, patched->json); !valid)
+    return std::unexpected(valid.error());
   auto changes = wire::diff_config(*current, patched->json);
   if (!changes) return give_up(Exit::failed, changes.error().text);
   for (const std::string& idle : idle_changes(action.before, *current, patched->json, *changes)) progress.warn(idle);

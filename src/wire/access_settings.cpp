@@ -12,6 +12,8 @@ AccessSettings parse_access_settings(std::string_view config_json) {
     // A value of the wrong type becomes an invalid rule; ignoring it would lift the restrictions.
     for (const JsonValue& line : rules.as_list() != nullptr ? *rules.as_list() : JsonValue::List(1, rules))
       out.pg_hba.push_back(line.as_text() != nullptr ? *line.as_text() : format_json_value(line, JsonStyle::compact));
+    if (out.pg_hba.empty())
+      out.problem = "postgresql.pg_hba: an empty list would not reject clients; use a reject rule, or null";
   }
   out.owns_pg_ident = section.boolean("pg_ident");
   out.config_login = section.boolean("config_login");

@@ -25,7 +25,7 @@ struct AccessSettings {
   bool owns_pg_ident = false;       // pg_ident.conf is rewritten even if postgresql.pg_ident is empty
   bool config_login = false;        // GET /config requires the password of the REST API
   RequireTls require_tls = RequireTls::none;
-  std::string problem;  // an invalid value in the section
+  std::string problem;  // an invalid value in the section, or an empty list of rules
   bool operator==(const AccessSettings&) const = default;
 };
 AccessSettings parse_access_settings(std::string_view config_json);

@@ -134,6 +134,21 @@ def test_a_declared_slot_that_cannot_be_made_is_named(cluster):
         configure(cluster, "slots=null")
 
 
+def test_a_declaration_cannot_replace_a_slot(cluster):
+    """With another type, the slot was dropped with its pending changes; another plugin or database had no effect."""
+    configure(cluster, 'slots={"app": {"database": "nowhere", "plugin": "pgoutput"}, "backup": {"type": "physical"}}')
+    try:
+        before = cluster.primary().rest("/config")
+        for change in ("app.type=physical", "app.database=null", "app.database=postgres", "app.plugin=test_decoding",
+                       'backup={"type": "logical", "database": "postgres", "plugin": "pgoutput"}'):
+            assert "cannot be changed" in configure(cluster, f"slots.{change}", code=3).err
+        assert cluster.primary().rest("/config") == before
+        configure(cluster, "slots.app.failover=true", "slots.backup.cluster_type=primary")
+    finally:
+        configure(cluster, "slots=null")
+    wait_until("the slot is dropped", 60, lambda: not any("backup" in slots(node) for node in cluster.nodes.values()))
+
+
 def test_a_slot_is_ignored_by_type_database_and_plugin(logical):
     """All that an entry gives has to be so: the others have one difference each."""
     declared = {"left": {"type": "logical", "database": "postgres", "plugin": "test_decoding"},

@@ -104,10 +104,11 @@ def test_settings_that_cannot_apply_are_not_stored(cluster):
     rules = ["host all all 10.0.0.0/33 md5", "host all all all scram", "host all +staff all md5", "host all all all peer", "host a ,b all all md5",
              "hostssl all all all md5", "host all all all md5\nhost all all all trust"]
     for path, value in [*(("postgresql.pg_hba", [rule]) for rule in rules), ("postgresql.pg_ident", ["incomplete line"]), ("pgdba_access.require_tls", "all"),
-                        ("pgdba_access.require_ssl", "all"), ("postgresql.parameters.unix_socket_permissions", "0777")]:
+                        ("pgdba_access.require_ssl", "all"), ("postgresql.parameters.unix_socket_permissions", "0777"), ("postgresql.pg_hba", [])]:
         result = configure(cluster, path, value, code=3)
         assert "was not changed" in result.err, result
     assert primary.rest("/config", "PATCH", json.dumps({"postgresql": {"pg_hba": rules[:1]}}))[0] == 400
+    assert primary.rest("/config", "PATCH", json.dumps({"postgresql": {"pg_hba": []}, "pgdba_access": {"pg_hba": True}}))[0] == 400
     assert primary.rest("/config") == before
 
 
