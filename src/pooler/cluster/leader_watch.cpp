@@ -2,19 +2,18 @@
 
 #include <algorithm>
 #include <fmt/format.h>
-#include <atomic>
 #include <future>
 #include <unistd.h>
 #include <utility>
 
 #include "base/text.h"
-#include "base/version.h"
 #include "net/log.h"
 #include "net/loop.h"
 #include "pool/servers/cluster_state.h"
 #include "pooler/cluster/cluster_source.h"
 #include "pooler/cluster/leader_query.h"
 #include "pooler/cluster/primary_probe.h"
+#include "pooler/cluster/registration.h"
 #include "pooler/config/access_policy.h"
 #include "wire/cluster_json.h"
 #include "wire/drain_tag.h"
@@ -25,12 +24,9 @@ namespace pgdba::pooler {
 
 namespace {
 
-constexpr Duration kDrainPoll = 5ms;
 // After a change of leader the workers try again each time they are told something: its gate opens within moments.
 constexpr Duration kLively = 3s;
 constexpr Duration kLivelyPause = 25ms;
-constexpr Duration kCountEvery = 2s;  // each write of our key wakes all agents
-constexpr Duration kNameBlockersEvery = 250ms;  // an ordinary drain is over before the first time
 
 // Of whoever listens here: one that was killed and started again takes its old key over, so that no switchover waits for
 // the dead until its lease ends. Several processes on one port need a name each.
@@ -57,23 +53,9 @@ struct LeaderWatch::Impl {
   net::Loop loop;
   std::unique_ptr<ClusterSource> source;
   net::Event changed{loop};
-  net::Event drain_news{loop};
   std::thread thread;
   std::string id;
 
-  // Our part in a switchover.
-  bool registered = false;
-  model::PoolerRecord record;
-  model::Revision record_mod = 0;
-  struct Counted {
-    std::atomic<int> clients{0}, waiting{0};
-  };
-  std::shared_ptr<Counted> counted = std::make_shared<Counted>();  // a worker may answer after the watch has ended
-  struct Blockers {
-    BootTime holding_since{};
-    BootTime next_look{};
-    std::string names;
-  } blockers;
   pool::SwitchoverHold hold;
   pool::UpgradeHold upgrade;
   pool::Succession succession;
@@ -81,12 +63,12 @@ struct LeaderWatch::Impl {
   ClusterNews last;
   BootTime lively_until{};
 
-  // The policy stays in force while etcd has no configuration. `config set` waits for the reported revision.
+  // The policy stays in force while etcd has no configuration.
   std::shared_ptr<const AccessPolicy> access;
   std::string config_json;
-  model::Revision config_revision = 0, applied_revision = 0, reported_revision = 0;
-  wire::JsonValue reported_settings;
+  model::Revision config_revision = 0;
 
+  std::optional<PoolerRegistration> registration;
   std::optional<PrimaryProbe> probe;
   std::optional<LeaderQuery> query;
   // Under the replica lease and in failsafe mode, the leader keeps serving when its keys expire.
@@ -163,7 +145,7 @@ struct LeaderWatch::Impl {
   pool::PoolerDemand demand_in(const model::ClusterView& view) const {
     constexpr int64_t kMostClients = 1'000'000;
     pool::PoolerDemand demand;
-    demand.own = counted->clients;
+    demand.own = registration->clients();
     if (!source->trouble().empty()) return demand;  // the reports are outdated
     for (const auto& [name, pooler] : view.poolers) {
       const int clients = static_cast<int>(std::clamp<int64_t>(pooler.value.clients, 0, kMostClients));
@@ -256,7 +238,7 @@ struct LeaderWatch::Impl {
         changed.notify();  // teller() wakes up when the notice is over
         return;
       case pool::SwitchoverHold::Change::begins:
-        blockers = {loop.now(), loop.after(kNameBlockersEvery), {}};
+        registration->restart_drain_clock();
         log::info("pooler", "holding new transactions: switchover from={} to={} hold_ms={}", key->from, view.switchover->value.to,
                   view.switchover->value.hold_ms);
         break;
@@ -267,7 +249,7 @@ struct LeaderWatch::Impl {
         log::warning("pooler", "the switchover exceeded its announced hold time; assigning server connections again");
         break;
     }
-    drain_news.notify();
+    registration->wake();
   }
 
   pool::TimePoint follow_upgrade(const model::ClusterView& view) {
@@ -276,13 +258,11 @@ struct LeaderWatch::Impl {
     const pool::TimePoint until = upgrade.follow(asked ? view.upgrade->mod : 0, asked ? view.upgrade->value.hold_ms : 0, moment());
     if (held == (until != 0)) return until;
     log::info("pooler", "{}", held ? "no longer holding clients for the major upgrade" : "holding all clients for a major upgrade");
-    blockers = {loop.now(), loop.after(kNameBlockersEvery), {}};
+    registration->restart_drain_clock();
     lively_until = loop.after(kLively);
-    drain_news.notify();
+    registration->wake();
     return until;
   }
-
-  model::Revision drain_revision() const { return std::max(hold.holding_for(), upgrade.holding_for()); }
 
   void follow_config(const model::ClusterView& view) {
     if (!view.config || (view.config->mod == config_revision && view.config_json == config_json)) return;
@@ -291,10 +271,7 @@ struct LeaderWatch::Impl {
     access = std::make_shared<const AccessPolicy>(config_json);
     options.configure(config_json);
     // After the report that `configure` has posted, so that a revision is never written with an older report.
-    loop.post([this, revision = config_revision] {
-      applied_revision = revision;
-      drain_news.notify();
-    });
+    loop.post([this, revision = config_revision] { registration->config_applied(revision); });
   }
 
   void tell() {
@@ -320,151 +297,17 @@ struct LeaderWatch::Impl {
     }
   }
 
-  // Waits for an answer that the workers give on one of their threads.
-  template <class T>
-  Task<T> from_workers(std::function<void(std::function<void(T)>)> ask) {
-    struct Shared {
-      explicit Shared(net::Loop& l) : done(l) {}
-      net::Event done;
-      std::optional<T> value;
-    };
-    auto shared = std::make_shared<Shared>(loop);
-    net::Loop* own = &loop;
-    ask([shared, own](T answer) {
-      own->post([shared, answer] {
-        shared->value = answer;
-        shared->done.notify();
-      });
-    });
-    while (!shared->value) co_await shared->done.wait_for(1s);
-    co_return *shared->value;
+  PoolerRegistration::Situation situation() const {
+    return {.known = last.known,
+            .ttl = ttl(),
+            .term = static_cast<model::Term>(last.term),
+            .drain_revision = std::max(hold.holding_for(), upgrade.holding_for()),
+            .switchover = hold.holding_for() != 0,
+            .checks_lease = configured_failure_timeout() > Duration{} && query->reaches_leader()};
   }
 
-  // When the clients that still block the switchover are disconnected; never, unless the operator asked for it.
-  BootTime terminate_at() const {
-    const model::ClusterView* view = source->view();
-    if (view == nullptr || !view->failover || !view->failover->value.terminate_clients) return BootTime::max();
-    // A request for a later time is not the cause of this switchover.
-    if (view->failover->value.scheduled_at > loop.wall_now()) return BootTime::max();
-    int64_t drain_ms = 0;
-    for (const auto& [name, pooler] : view->poolers) drain_ms = std::max(drain_ms, pooler.value.drain_ms);
-    return blockers.holding_since + pool::terminate_after(std::chrono::milliseconds(drain_ms));
-  }
-
-  Task<void> look_at_blockers() {
-    const BootTime terminate_from = terminate_at();
-    const bool terminate = loop.now() >= terminate_from;
-    if (!options.find_blockers || loop.now() < blockers.next_look) co_return;
-    blockers.next_look = terminate ? loop.after(kNameBlockersEvery) : std::min(loop.after(kNameBlockersEvery), terminate_from);
-    std::function<void(std::function<void(std::string)>)> ask = std::bind_front(options.find_blockers, terminate);
-    std::string names = co_await from_workers<std::string>(std::move(ask));
-    if (terminate && !names.empty()) log::warning("pooler", "interrupted for the switchover: {}", names);
-    blockers.names = std::move(names);
-  }
-
-  // For the agents' page and the other poolers. Nothing waits for the answer.
-  Task<void> count_clients() {
-    for (;;) {
-      co_await loop.sleep_for(kCountEvery);
-      ask_load([into = counted](Load answer) {
-        into->clients = answer.clients;
-        into->waiting = answer.waiting;
-      });
-      co_await loop.sleep_for(50ms);
-      drain_news.notify();
-    }
-  }
-
-  // Writes our key when what it says has changed. False: not known to be written.
-  Task<bool> write(model::PoolerRecord wanted) {
-    const model::Revision revision = applied_revision;
-    wire::JsonValue settings = options.published.report;
-    wire::JsonValue value = wire::parse_json_value(wire::format_pooler(wanted)).value_or(wire::JsonValue());
-    value.set("config_revision", revision).set("settings", settings);
-    const auto result = co_await source->write(wire::format_json_value(value, JsonStyle::compact), record_mod);
-    if (!result) co_return false;
-    // If an earlier write was applied after all, or the key has expired, the next attempt has the right revision.
-    record_mod = result->revision;
-    if (!result->written) co_return false;
-    record = wanted;
-    reported_revision = revision;
-    reported_settings = std::move(settings);
-    options.registered();
-    co_return true;
-  }
-
-  Task<void> register_and_drain() {
-    BootTime renewed{};
-    Duration granted_ttl{};
-    // The cluster's ttl is the lease's: an agent waits for a pooler that was killed no longer than for another member.
-    while (!last.known) co_await loop.sleep_for(20ms);
-    for (;;) {
-      const Duration lease_ttl = std::max<Duration>(ttl(), 2s);
-      // The ttl is not known until a new cluster has its configuration.
-      if (!registered || (granted_ttl != lease_ttl && drain_revision() == 0)) {
-        const auto granted = co_await source->begin_registration(lease_ttl);
-        if (!granted) {
-          co_await loop.sleep_for(500ms);
-          continue;
-        }
-        registered = true;
-        granted_ttl = lease_ttl;
-        record_mod = 0;
-        renewed = loop.now();
-        record.state = model::PoolerRecord::State::holding;  // so that the first one is written
-      }
-      if (loop.now() - renewed > lease_ttl / 4) {
-        const auto alive = co_await source->renew_registration();
-        if (alive && !*alive) {
-          registered = false;
-          continue;
-        }
-        if (alive) renewed = loop.now();
-      }
-      model::PoolerRecord wanted;
-      wanted.term = static_cast<model::Term>(last.term);
-      const model::Revision holding_for = drain_revision();
-      pool::Part part = pool::part_of(holding_for, 0);
-      if (holding_for != 0) {
-        // The workers have been told in tell(); what they say now is after that.
-        Load now = co_await from_workers<Load>(ask_load);
-        if (now.in_flight > 0) {
-          co_await look_at_blockers();
-          wanted.blocked_by = blockers.names;
-        }
-        wanted.held = now.held;
-        wanted.in_flight = now.in_flight;
-        part = pool::part_of(holding_for, now.in_flight);
-        if (drain_revision() != holding_for) continue;
-      }
-      wanted.state = static_cast<model::PoolerRecord::State>(part);
-      if (const auto& drain = options.published.drain) wanted.drain_ms = std::max<int64_t>(1, to_ms(*drain));
-      wanted.checks_lease = configured_failure_timeout() > Duration{} && query->reaches_leader();
-      wanted.version = kVersion;
-      wanted.clients = counted->clients;
-      wanted.waiting = counted->waiting;
-      const bool recounted = holding_for == 0 && (record.clients != wanted.clients || record.waiting != wanted.waiting);
-      // Counts get one try: a full etcd must not be asked fifty times a second for their sake.
-      record.clients = wanted.clients;
-      record.waiting = wanted.waiting;
-      const bool reconfigured = reported_revision != applied_revision || reported_settings != options.published.report;
-      if (recounted || reconfigured || record.drain_ms != wanted.drain_ms || record.blocked_by != wanted.blocked_by ||
-          record.checks_lease != wanted.checks_lease ||
-          pool::must_write(record_mod, static_cast<pool::Part>(record.state), static_cast<uint64_t>(record.term), part,
-                           static_cast<uint64_t>(wanted.term), holding_for)) {
-        if (!co_await write(wanted)) co_await loop.sleep_for(20ms);
-        continue;
-      }
-      co_await drain_news.wait_for(hold.holding_for() != 0 || part == pool::Part::holding ? kDrainPoll : lease_ttl / 8);
-    }
-  }
-
-  // Our key goes with its lease, so that nobody waits for us.
   Task<void> leave(std::shared_ptr<std::promise<void>> left) {
-    if (registered) {
-      auto revoked = co_await source->end_registration();
-      if (!revoked) log::warning("pooler", "could not remove the pooler's registration, which will expire with its lease: {}", revoked.error().text);
-    }
+    co_await registration->leave();
     left->set_value();
   }
 };
@@ -490,6 +333,7 @@ Result<void> LeaderWatch::start() {
   } else {
     self.source = make_agent_source(self.loop, self.options, self.id, *of_agents, [&self] { self.tell(); });
   }
+  self.registration.emplace(self.loop, *self.source, self.options, self.ask_load, [&self] { return self.situation(); });
   self.loop.spawn(self.teller(), "teller");
   self.probe.emplace(self.loop, *of_agents, self.id, self.options.ask_contact, [&self] { self.tell(); });
   self.loop.spawn(self.probe->run(), "primary probe");
@@ -498,8 +342,8 @@ Result<void> LeaderWatch::start() {
     self.tell();
   });
   self.loop.spawn(self.query->run(), "leader's agent");
-  self.loop.spawn(self.register_and_drain(), "registration");
-  self.loop.spawn(self.count_clients(), "count");
+  self.loop.spawn(self.registration->register_and_drain(), "registration");
+  self.loop.spawn(self.registration->count_clients(), "count");
   self.thread = std::thread([&self] { self.loop.run(); });
   return {};
 }
@@ -511,7 +355,7 @@ void LeaderWatch::look() {
 void LeaderWatch::publish(Published published) {
   impl_->loop.post([self = impl_.get(), published = std::move(published)] {
     self->options.published = published;
-    self->drain_news.notify();
+    self->registration->wake();
   });
 }
 

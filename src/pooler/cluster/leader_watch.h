@@ -1,4 +1,4 @@
-// Tracks the leader through a ClusterSource, tells the workers which server they may use, and reports switchover drains.
+// Tracks the leader through a ClusterSource, tells the workers which server they may use, and reports drains (registration.h).
 //
 // Runs on a thread of its own (net::Loop) and gives each change to `news`, which is called there. Invariants:
 //   - `primary` is only what the key `leader` and the newest term say; without them the workers hold ("last known" counts
@@ -7,9 +7,7 @@
 //     is away, as long as the leader's own agent has proved the lock, which it tells over REST, or a moment from Patroni's
 //     word that it leads (failsafe mode);
 //   - under the replica lease, only the agent's confirmation counts, and it also replaces an expired key (pool/servers/leader_confirmation.h);
-//   - in a switchover "drained" is written only after every worker has stopped lending and nothing is in flight, and lending
-//     starts again only when the switchover was aborted, has given another leader, or the time to hold is over;
-//   - a client is disconnected for a switchover only if the operator's request says so, and only near the end of the drain timeout.
+//   - in a switchover, lending starts again only when it was aborted, has given another leader, or the time to hold is over.
 #pragma once
 
 #include <cstdint>
