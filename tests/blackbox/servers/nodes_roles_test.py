@@ -193,7 +193,8 @@ def test_poolers_serve_and_start_without_an_etcd_quorum(cluster):
 
 
 def test_logins_are_looked_up_on_the_only_member_that_responds(cluster):
-    login = new_login(cluster, "reader") + " dbname=postgres_ro"
+    waiting = new_login(cluster, "reader") + " dbname=postgres_ro"  # waits for a primary until failover_hold_timeout
+    login = f"{waiting} options='-c pgdba.max_staleness=1h'"
     with silent(cluster.primary, cluster.witness):
         for server in (cluster.app, cluster.replica):
             assert ask(f"{login} host={server.address}", "select pg_is_in_recovery()", 20)[0] == "t"
@@ -203,6 +204,7 @@ def test_logins_are_looked_up_on_the_only_member_that_responds(cluster):
                 ask(f"{login} host={server.address} user=missing", "select 1")
             with pytest.raises((Unreachable, RuntimeError)):
                 ask(f"{login} host={server.address} dbname=postgres", "select 1", 1)
+        assert ask(f"{waiting} host={cluster.app.address}", "select pg_is_in_recovery()", 60)[0] == "t"
 
 
 def assert_etcd_rejects_the_pooler_host(cluster):
