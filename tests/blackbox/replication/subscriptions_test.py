@@ -63,7 +63,7 @@ def test_status_shows_a_failing_subscription_and_a_setting_keeps_its_commit_leve
     subscribe(primary, publisher)
     replicate(publisher, primary, 0)
     stays("synchronous_commit is unchanged", 3, lambda: primary.sql(COMMIT_LEVEL) == ("off",), every=0.5)
-    [shown] = wait_until("the agent has observed the subscription", 30, lambda: cluster.status()["subscriptions"])
+    [shown] = cluster.status()["subscriptions"]
     assert (shown["name"], shown["running"], shown["synchronous"]) == ('it\'s "meters"', True, False) and shown["lag_ms"] >= 0
     assert 'subscription it\'s "meters" in postgres: running' in pgdba(cluster, "status").out
 
