@@ -246,8 +246,13 @@ def test_watch_goes_on_through_a_failure(cluster):
                                                     ("--username postgres --dbname template1", "template1", 10), ("keepalives_idle=300", "postgres", 300)])
 def test_psql_has_keepalives_unless_the_user_sets_them(cluster, target, database, idle):
     """It waited for two hours for a server that had lost power."""
-    name, port, *sockets = cluster.run("psql", "--name", cluster.name, "--", "-XAt", "-c", "select current_database()", "-c", "select inet_client_port()",
-                                       *target.split(), "-c", "\\! sleep 0.5; cat /proc/net/tcp").out.splitlines()
+    name, ports, *sockets = cluster.run("psql", "--name", cluster.name, "--", "-XAt", "-c", "select current_database()",
+                                        "-c", "select inet_client_port(), inet_server_port()",
+                                        *target.split(), "-c", "\\! sleep 0.5; cat /proc/net/tcp").out.splitlines()
     assert name == database
-    (timer,) = {fields[5] for fields in map(str.split, sockets) if fields[1].endswith(f":{int(port):04X}") and fields[3] == "01"}
-    assert timer.startswith("02:") and idle - 60 < int(timer[3:], 16) / os.sysconf("SC_CLK_TCK") <= idle
+    # Connections to other servers can have the same local port, and the kernel can list a socket twice while its table changes.
+    ends = [f"{int(port):04X}" for port in ports.split("|")]
+    timers = [fields[5] for fields in map(str.split, sockets) if [address[-4:] for address in fields[1:3]] == ends and fields[3] == "01"]
+    assert timers
+    for timer in timers:
+        assert timer.startswith("02:") and idle - 60 < int(timer[3:], 16) / os.sysconf("SC_CLK_TCK") <= idle
