@@ -32,11 +32,11 @@ namespace {
   ::dup2(log >= 0 ? log : null, STDERR_FILENO);
   ::syscall(SYS_close_range, 3U, ~0U, 0U);
   auto give_up = [&](std::string_view what) {
-    std::string text = os::errno_text(fmt::format("cannot start {}: {}", spec.name, what)) + "\n";
+    std::string text = fmt::format("cannot start {}: {}\n", spec.name, what);
     if (::write(STDERR_FILENO, text.data(), text.size()) < 0) errno = 0;
     ::_exit(127);
   };
-  if (::chdir(spec.folder.c_str()) != 0) give_up(spec.folder);
+  if (::chdir(spec.folder.c_str()) != 0) give_up(os::errno_text(spec.folder));
   if (files) {
     if (auto done = files->write_own_run(spec.name); !done) give_up(done.error().text);
   }
@@ -58,7 +58,7 @@ namespace {
   argv.push_back(nullptr);
   envp.push_back(nullptr);
   ::execve(self ? "/proc/self/exe" : spec.argv.front().c_str(), argv.data(), envp.data());
-  give_up(spec.argv.front());
+  give_up(os::errno_text(spec.argv.front()));
   ::_exit(127);
 }
 

@@ -53,6 +53,7 @@ struct Watched {
   bool child = false;  // ours to reap
   BootTime next_start{};
   Exits exits;
+  bool exits_stored = false;  // only then does a missing file ask for another try; on a full disk, none is written
 };
 
 class Supervisor {
@@ -72,6 +73,7 @@ class Supervisor {
   void reap();
   void look_at_pidfds();
   void died(Watched& watched, const std::string& how);
+  void store_exits(Watched& watched);
   void watch(Watched& watched);
   void rotate();
   int wait_ms() const;
@@ -132,6 +134,7 @@ void Supervisor::read_specs() {
     if (is_new) {
       watched.want = want;
       watched.exits = files_.read_exits(name);
+      watched.exits_stored = watched.exits.restarts > 0;
       watched.exits.next.reset();
       watched.exits.backoff_ms = 0;
       adopt(watched);
@@ -141,12 +144,19 @@ void Supervisor::read_specs() {
       watched.next_start = BootTime{};
       watched.exits = want == Want::up ? Exits{} : watched.exits;
       watched.exits.next.reset();
-      if (auto done = files_.write_exits(name, watched.exits); !done) say("ERROR", done.error().text);
-    } else if (watched.exits.restarts > 0 && !os::exists(files_.file(name, "exits"))) {
+      store_exits(watched);
+    } else if (watched.exits_stored && watched.exits.restarts > 0 && !os::exists(files_.file(name, "exits"))) {
       watched.next_start = BootTime{};
       watched.exits = {};
+      watched.exits_stored = false;
     }
   }
+}
+
+void Supervisor::store_exits(Watched& watched) {
+  const auto done = files_.write_exits(watched.spec.name, watched.exits);
+  if (!done) return say("ERROR", done.error().text);
+  watched.exits_stored = true;
 }
 
 void Supervisor::adopt(Watched& watched) {
@@ -211,9 +221,7 @@ void Supervisor::start(Watched& watched) {
   watch(watched);
   watched.exits.next.reset();
   say("INFO", fmt::format("started {} as process {}", name, id->pid));
-  if (!watched.exits.last.empty()) {
-    if (auto done = files_.write_exits(name, watched.exits); !done) say("ERROR", done.error().text);
-  }
+  if (!watched.exits.last.empty()) store_exits(watched);
 }
 
 void Supervisor::died(Watched& watched, const std::string& how) {
@@ -239,7 +247,7 @@ void Supervisor::died(Watched& watched, const std::string& how) {
   } else {
     say("INFO", fmt::format("{} {}; it stays down as requested", name, how));
   }
-  if (auto done = files_.write_exits(name, watched.exits); !done) say("ERROR", done.error().text);
+  store_exits(watched);
 }
 
 void Supervisor::reap() {

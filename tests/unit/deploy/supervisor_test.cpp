@@ -142,6 +142,15 @@ TEST_F(SupervisorTest, a_process_that_never_works_is_tried_ever_more_rarely) {
   EXPECT_GE(files_().read_exits("one").backoff_ms, 800);
 }
 
+// On a full disk, the missing record of the exits was taken for a request to try at once, a hundred times a second.
+TEST_F(SupervisorTest, the_back_off_needs_no_file) {
+  start_supervisor_here();
+  std::filesystem::create_directory(files_().file("one", "exits") + "." + std::to_string(supervisor_) + ".tmp");
+  ASSERT_TRUE(files_().write_spec(make("one", "exit 7")));
+  EXPECT_TRUE(eventually([&] { return log().contains("restart 3 in 0.8 s"); }));
+  EXPECT_FALSE(os::exists(files_().file("one", "exits")));
+}
+
 TEST_F(SupervisorTest, a_node_is_found_with_all_its_descendants_and_dies_whole) {
   // The second sleep loses its parent at once, the third one is a session of its own: as backends of a killed
   // postmaster.
