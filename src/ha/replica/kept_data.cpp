@@ -47,12 +47,23 @@ static bool etcd_lacks_return(const Step& step, const model::ClusterRecord& stor
   return last >= fork && !timeline_record(step, timeline)->returns.contains(last);
 }
 
+static bool is_in_history(const UpstreamHistory& leader, uint32_t timeline) {
+  return timeline == leader.timeline || leader.ends.contains(timeline);
+}
+
+// A forced recovery chooses the leader's whole history, including its earlier forks.
+static bool operator_chose_history_after(const Step& step, const UpstreamHistory& leader, model::Term term) {
+  return std::ranges::any_of(step.keys().timelines, [&](const auto& each) {
+    return is_in_history(leader, each.first) && each.second.value.forced && each.second.value.term > term;
+  });
+}
+
 bool fork_is_unproven(const Step& step, const std::optional<model::ClusterRecord>& stored,
                       const UpstreamHistory& leader, uint32_t timeline) {
   return std::ranges::any_of(step.keys().timelines, [&](const auto& each) {
     const model::TimelineRecord& next = each.second.value;
-    if (next.parent != timeline || next.forced || (each.first != leader.timeline && !leader.ends.contains(each.first)))
-      return false;
+    if (next.parent != timeline || !is_in_history(leader, each.first)) return false;
+    if (next.forced || operator_chose_history_after(step, leader, next.term)) return false;
     return next.replaces_older_copy || (stored && etcd_lacks_return(step, *stored, timeline, next.begins));
   });
 }
@@ -66,10 +77,7 @@ bool acknowledged_wal_was_dropped(const Step& step, const std::optional<model::C
       !has_nonce(step, timeline, local->second.nonce))
     return false;
   if (leader.ends.contains(timeline) && leader.ends.at(timeline) >= acknowledged.lsn) return false;
-  for (const auto& [number, next] : step.keys().timelines) {  // the operator has chosen the leader's history since
-    const bool in_history = number == leader.timeline || leader.ends.contains(number);
-    if (in_history && next.value.forced && next.value.term > acknowledged.term) return false;
-  }
+  if (operator_chose_history_after(step, leader, acknowledged.term)) return false;
   // The timeline need not be in the leader's history, because its promotion may have failed and been repeated.
   return std::ranges::any_of(step.keys().timelines, [&](const auto& each) {
     const model::TimelineRecord& next = each.second.value;

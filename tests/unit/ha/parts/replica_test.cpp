@@ -83,6 +83,28 @@ TEST(DivergencePart, FindsNothingOnlyForAnAncestorOfTheLeader) {
   EXPECT_EQ(divergence.find(it.step()).remedy, Divergence::Remedy::clone);
 }
 
+// A member kept its WAL after the operator had forced a leader without it, because the fork preceded the recovery.
+TEST(DivergencePart, RewindsToAnEarlierForkOfAForcedLeader) {
+  const auto remedy = [](uint32_t forced_timeline) {
+    ComparedReplica it;
+    const DiskRecord disk(std::nullopt);
+    Divergence divergence(it.etcd, disk, it.history, it.replacement, it.remote);
+    it.keys.term->value = {3, "a", "b", "failover", 3};
+    it.keys.timelines[2].value = {.term = 2, .node = "a", .nonce = "m", .parent = 1, .replaces_older_copy = true};
+    it.keys.timelines[3].value = {.term = 3, .node = "a", .nonce = "n", .parent = 2};
+    it.keys.timelines[4].value = {.term = 4, .node = "c", .nonce = "o", .parent = 3};
+    it.keys.timelines[forced_timeline].value.forced = true;
+    it.etcd.observe(it.step());
+    it.view.upstream = it.history_of("a");
+    it.view.upstream->timeline = 3;
+    it.view.upstream->ends = {{1, Lsn{999}}, {2, Lsn{2000}}};
+    return divergence.find(it.step()).remedy;
+  };
+  EXPECT_EQ(remedy(3), Divergence::Remedy::rewind);
+  EXPECT_EQ(remedy(1), Divergence::Remedy::keep) << "the recovery preceded the fork";
+  EXPECT_EQ(remedy(4), Divergence::Remedy::keep) << "the forced timeline is not the leader's";
+}
+
 TEST(DivergencePart, KeepsAcknowledgedWalUnlessItsLossWasChosen) {
   const auto remedy = [](Lsn acknowledged, bool elected) {
     ComparedReplica it;
