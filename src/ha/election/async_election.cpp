@@ -4,6 +4,7 @@
 
 #include <optional>
 #include <string>
+#include <string_view>
 #include <utility>
 
 #include "ha/election/acquisition.h"
@@ -13,6 +14,7 @@
 #include "ha/election/former_leader.h"
 #include "ha/election/last_primary.h"
 #include "ha/election/leader_watch.h"
+#include "ha/election/preference.h"
 #include "ha/etcd/etcd_tracker.h"
 #include "ha/etcd/outdated_etcd.h"
 #include "ha/lock/failsafe_consent.h"
@@ -136,6 +138,11 @@ bool AsyncElection::lock_has_expired(Step& step) const {
   return false;
 }
 
+static std::string_view advantage_of(const Preference& theirs, const Preference& own) {
+  if (theirs.priority > own.priority) return "a higher failover_priority";
+  return theirs > own ? "a copy of every logical slot" : "less WAL to replay";
+}
+
 bool AsyncElection::is_best_member(Step& step, bool requested) const {
   int positions = 1;
   for (const auto& [name, member] : step.keys().members) {
@@ -157,14 +164,12 @@ bool AsyncElection::is_best_member(Step& step, bool requested) const {
       return false;
     }
     // The wait is limited, because the preferred member may be unable to acquire the lock.
-    const bool preferred = name != last_leader(step) &&
-                           std::pair(member.value.tags.failover_priority, member.value.replay_lsn) >
-                               std::pair(step.self.tags.failover_priority, std::optional(step.answers().replay_lsn));
+    const Preference theirs = preference_of(step, name), own = preference_of(step, step.self.name);
+    const bool preferred = name != last_leader(step) && std::pair(theirs, member.value.replay_lsn) >
+                                                            std::pair(own, std::optional(step.answers().replay_lsn));
     if (preferred && peer->position == step.answers().flush_lsn &&
         step.now < etcd_.last_lease_end(step) + step.budgets.ttl) {
-      const bool by_priority = member.value.tags.failover_priority > step.self.tags.failover_priority;
-      step.say("no leader: {} has the same WAL position and {}", name,
-               by_priority ? "a higher failover_priority" : "less WAL to replay");
+      step.say("no leader: {} has the same WAL position and {}", name, advantage_of(theirs, own));
       return false;
     }
   }

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <compare>
 #include <tuple>
 
 #include "ha/election/acquisition.h"
@@ -10,6 +11,7 @@
 #include "ha/election/failover_request.h"
 #include "ha/election/former_leader.h"
 #include "ha/election/leader_watch.h"
+#include "ha/election/preference.h"
 #include "ha/election/voter.h"
 #include "ha/etcd/etcd_tracker.h"
 #include "ha/member/local_server.h"
@@ -81,7 +83,7 @@ void QuorumElection::take_over(Step& step, const model::Keyed<Promise>& mine) {
 }
 
 // A voter that is ahead takes over itself. If it cannot lead, or this member was requested, its WAL is fetched first.
-// Voters with equal positions try in the order of their priorities, replay backlogs and names.
+// Voters with equal positions try in the order of their preferences, replay backlogs and names.
 bool QuorumElection::has_turn(Step& step, const model::Keyed<Promise>& mine, const Promises& counted) {
   int rank = 0;
   std::string ahead;
@@ -95,9 +97,9 @@ bool QuorumElection::has_turn(Step& step, const model::Keyed<Promise>& mine, con
       }
       ahead = name;
     } else if (theirs.may_lead && theirs.position == mine.value.position) {
-      const int priority = step.member(name) == nullptr ? 1 : step.member(name)->tags.failover_priority;
-      if (std::tuple(-priority, theirs.backlog, name) <
-          std::tuple(-step.self.tags.failover_priority, mine.value.backlog, step.self.name))
+      const auto order = preference_of(step, name) <=> preference_of(step, step.self.name);
+      if (std::is_gt(order) ||
+          (std::is_eq(order) && std::tie(theirs.backlog, name) < std::tie(mine.value.backlog, step.self.name)))
         ++rank;
     }
   }

@@ -6,6 +6,7 @@
 #include <tuple>
 
 #include "ha/election/eligibility.h"
+#include "ha/election/preference.h"
 #include "ha/etcd/etcd_tracker.h"
 #include "ha/hooks/watchdog.h"
 #include "ha/lock/leader_lock.h"
@@ -74,7 +75,7 @@ bool PromotionChecks::offer_lock_to_standby(Step& step) {
   if (!step.running() || !own || step.wal_may_be_incomplete()) return false;
   slots_.maintain(step, true);
   bool waiting = false;
-  std::set<std::tuple<uint32_t, int, std::string>> candidates;
+  std::set<std::tuple<uint32_t, int, bool, std::string>> candidates;
   for (const auto& [name, key] : step.keys().members) {
     const model::Member& member = key.value;
     if (name == step.self.name || !member.runs_pgdba() || !member.tags.may_lead() || member.leaving_sync) continue;
@@ -93,7 +94,8 @@ bool PromotionChecks::offer_lock_to_standby(Step& step) {
     for (auto later = step.keys().timelines.upper_bound(own->timeline); later != step.keys().timelines.end(); ++later) {
       if (later->second.value.node == name) last_attempt = later->first;
     }
-    candidates.emplace(last_attempt, -member.tags.failover_priority, name);
+    const Preference preference = preference_of(step, name);
+    candidates.emplace(last_attempt, -preference.priority, !preference.has_slot_copies, name);
   }
   waiting = waiting && step.now < current_.failed_at + kSuccessorCatchesUp;
   if (candidates.empty() || (waiting && std::get<uint32_t>(*candidates.begin()) != 0)) return waiting;

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "ha/election/preference.h"
 #include "ha/etcd/etcd_tracker.h"
 #include "ha/hooks/watchdog.h"
 #include "ha/lock/leader_lock.h"
@@ -64,31 +65,33 @@ bool CrashHandler::await_end_of_wal(Step& step) const {
   return false;
 }
 
-// Prefers a high failover_priority to a fast response. Returns true if it has made an offer or waits for responses.
+// Waits briefly for a preferred member. Returns true if it has made an offer or waits for responses.
 bool CrashHandler::hand_over(Step& step) {
   const model::Position& end = *step.pg().wal_end;
   std::vector<std::string> candidates;
-  int awaited = 0;  // the highest failover_priority of the members that may still become candidates
+  Preference awaited;  // the greatest of the members that may still become candidates
   for (const auto& [name, member] : step.keys().members) {
     if (!step.may_take_over(name, member.value) || step.runs_patroni(name)) continue;
     step.probe(name, 50ms);
     const Peer* peer = step.peer(name);
     if (peer == nullptr || peer->asked_at < crashed_at_) {
-      awaited = std::max(awaited, member.value.tags.failover_priority);
+      awaited = std::max(awaited, preference_of(step, name));
       continue;
     }
     if (!peer->api_answered || !peer->running || peer->is_primary || !peer->position || !peer->may_lead) continue;
     if ((*peer->position >= end.lsn && peer->timeline == end.timeline) || !step.rules.h1_handover_covers_end) {
       candidates.push_back(name);
     } else if (peer->streams) {
-      awaited = std::max(awaited, member.value.tags.failover_priority);  // it may still be writing what it has received
+      awaited = std::max(awaited, preference_of(step, name));  // it may still be writing what it has received
     }
   }
-  const auto priority = [&](const std::string& name) {
-    return step.peer(name)->disk_full ? 0 : step.member(name)->tags.failover_priority;
+  const auto preference = [&](const std::string& name) {
+    Preference out = preference_of(step, name);
+    if (step.peer(name)->disk_full) out.priority = 0;
+    return out;
   };
-  std::ranges::stable_sort(candidates, std::greater<>(), priority);
-  if (awaited > (candidates.empty() ? 0 : priority(candidates.front())) &&
+  std::ranges::stable_sort(candidates, std::greater<>(), preference);
+  if (awaited > (candidates.empty() ? Preference() : preference(candidates.front())) &&
       step.now < crashed_at_ + waits::kStandbysTellPosition) {
     step.wake(step.now + 50ms);
     return true;

@@ -122,6 +122,17 @@ TEST(Trouble, a_crashed_primary_waits_briefly_for_the_preferred_standby) {
   }
 }
 
+// The lock went to a standby that had just been cloned, and the slot was lost although another standby had a copy.
+TEST(Trouble, a_crashed_primary_prefers_the_standby_with_a_copy_of_the_logical_slot) {
+  Rig a("a");
+  model::Status status;
+  status.logical_slots["feed"] = {};
+  a.put(a.etcd.status, status);
+  a.etcd.members["c"].value.logical_slots = {"feed"};
+  const std::string told = a.run("a: postgres killed");
+  EXPECT_TRUE(told.contains("c has all of its WAL")) << told;
+}
+
 // Who elects the next leader need not know where its WAL ends.
 TEST(Trouble, a_dead_primary_whose_wal_cannot_be_read_asks_the_voters) {
   Rig a("a");

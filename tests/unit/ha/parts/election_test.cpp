@@ -139,6 +139,24 @@ TEST(QuorumElectionPart, PrefersTheSmallerReplayBacklogAmongEquals) {
   }));
 }
 
+void give_slot_copy_to_c(Scene& it) {
+  it.keys.status.emplace().value.logical_slots["feed"] = {};
+  it.keys.members.at("c").value.logical_slots = {"feed"};
+}
+
+// The slot was lost to a standby that had just been cloned, although another one had a copy.
+TEST(QuorumElectionPart, PrefersAVoterWithCopiesOfTheLogicalSlotsAmongEquals) {
+  EXPECT_FALSE(wins_a_tie(give_slot_copy_to_c));
+  EXPECT_TRUE(wins_a_tie([](Scene& it) {
+    give_slot_copy_to_c(it);
+    it.keys.members.at("b").value.logical_slots = {"feed"};
+  }));
+  EXPECT_TRUE(wins_a_tie([](Scene& it) {
+    give_slot_copy_to_c(it);
+    it.self.tags.failover_priority = 2;
+  }));
+}
+
 TEST(QuorumElectionPart, DoesNotCountOnAVoterThatHadMoreWal) {
   EXPECT_TRUE(wins_a_tie([](Scene& it) { it.keys.status.emplace().value.positions = {1, {{"c", Lsn{1000}}}}; }));
   EXPECT_FALSE(wins_a_tie([](Scene& it) { it.keys.status.emplace().value.positions = {1, {{"c", Lsn{1001}}}}; }));
@@ -162,6 +180,32 @@ TEST(AsyncElectionPart, WaitsForTtlAfterTheKeyWasLastSeen) {
   EXPECT_FALSE(it.emitted<Txn>());
   election.compete(it.step(1ms));
   EXPECT_EQ(it.written<std::string>(KeyKind::leader), "b");
+}
+
+TEST(AsyncElectionPart, DefersToAnEqualMemberWithCopiesOfTheLogicalSlots) {
+  ElectionCandidate it;
+  LastPrimary last_primary;
+  AsyncElection election(it.etcd, it.server, it.eligibility, it.watch, last_primary, it.request, it.acquisition);
+  it.config().synchronous_mode = model::SyncMode::off;
+  it.keys.sync.reset();
+  it.etcd.observe(it.step());
+  it.keys.leader.reset();
+  it.keys.members.erase("a");
+  it.step(3s);
+  it.renew(it.lock);
+  const auto takes_over = [&] {
+    it.step();
+    Peer& other = it.probed("c");
+    other.api_answered = true;
+    other.timeline = 1;
+    other.position = Lsn{1000};
+    election.compete(it.same_step());
+    return it.written<std::string>(KeyKind::leader) == "b";
+  };
+  give_slot_copy_to_c(it);
+  EXPECT_FALSE(takes_over());
+  it.keys.members.at("b").value.logical_slots = {"feed"};
+  EXPECT_TRUE(takes_over());
 }
 
 TEST(LeaderWatchPart, SuspectsOnlyAfterTwoRefusedProbesThatAreFarEnoughApart) {
