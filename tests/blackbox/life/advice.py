@@ -27,7 +27,11 @@ def commands_in(text, names):
 def printed_on(life, machine):
     """Pairs of a machine and a command. An unfinished upgrade is the operator's decision, unless `doctor` calls it urgent."""
     machines = {member.name: member.machine for member in life.environment.members}
-    for problem in life.status(machine).get("problems", ()):
+    status = life.status(machine)
+    sentences = status.get("problems", [])
+    if len(life.replicas) == 1:  # the only replica does not restart by itself, and health requires its copy of the slot
+        sentences += [each["text"] for each in status.get("conditions", ()) if each["code"] == "slot_copy_needs_restart"]
+    for problem in sentences:
         yield from ((machine, command) for command in commands_in(problem.replace(PROGRAM, "pgdba"), machines) if "--finish" not in command)
     for finding in machine.pgdba("doctor", "--json", code=None).json().get("findings", ()):
         command, _, remark = (finding["command"] or "").replace(PROGRAM, "pgdba").partition("   (")
