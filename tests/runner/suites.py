@@ -99,7 +99,8 @@ LONG_OBSTACLES = {
 LONG_WITH_MANUAL = ("long-backup", "long-dist", "long-docker", "long-matrix", "long-monitoring", "long-package", "long-servers", "long-upgrade")
 LONG_RANDOM = ("long-differential", "long-healing", "long-life-3", "long-life-4", "long-oracle", "long-reads", "long-recovery-1", "long-stress")
 # These compile, install or keep both cores busy, or need spare processor time: under overload, etcd's majority must still renew the leader lock.
-LONG_ALONE = ("long-conda", "long-dist", "long-package-1", "long-package-2", "long-released", "long-servers", "long-stress", "long-upgrade")
+LONG_ALONE = ("long-conda", "long-dist", "long-package-1", "long-package-2", "long-recovery-2", "long-released", "long-servers", "long-stress",
+              "long-upgrade")
 # Built first, so that the compiler neither uses a test's time nor delays the tests beside it.
 LONG_RELEASE_BUILDS = {"long-released": ["7046e0a", "769dd78", "54a0882", "639e9f3"], "long-dist-2": ["639e9f3"]}
 LONG_COMPILATIONS = ["src", "sim fuzz tests"]

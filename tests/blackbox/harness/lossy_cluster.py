@@ -17,7 +17,7 @@ from .cluster import Cluster, destroy, fresh_folder
 from .pooler import Pooler, open_folder
 from .proxy import Link, Proxy, shut_down
 from .relay import Relay
-from .waiting import wait_until
+from .waiting import TimedOut, wait_until
 from .wire import Wire
 
 DATABASES = {"postgres": "role=primary", "postgres_ro": "dbname=postgres role=replica"}
@@ -102,7 +102,10 @@ class LossyCluster:
             pooler = LossyPooler(directory, dict(databases), users, **{**defaults, **settings})
             try:
                 pooler.start()
-                wait_until("the pooler reaches the cluster", 30, lambda: pooler.value(database=next(iter(databases))))
+                try:
+                    wait_until("the pooler reaches the cluster", 30, lambda: pooler.value(database=next(iter(databases))))
+                except TimedOut as error:
+                    raise TimedOut(f"{error}\n{pooler.tail()}") from error
                 yield pooler
                 pooler.quit()
             finally:
