@@ -162,13 +162,19 @@ TEST(QuorumElectionPart, DoesNotCountOnAVoterThatHadMoreWal) {
   EXPECT_FALSE(wins_a_tie([](Scene& it) { it.keys.status.emplace().value.positions = {1, {{"c", Lsn{1001}}}}; }));
 }
 
+struct AsyncCandidate : ElectionCandidate {
+  AsyncCandidate() {
+    config().synchronous_mode = model::SyncMode::off;
+    keys.sync.reset();
+    etcd.observe(step());
+  }
+
+  LastPrimary last_primary{};
+  AsyncElection election{etcd, server, eligibility, watch, last_primary, request, acquisition};
+};
+
 TEST(AsyncElectionPart, WaitsForTtlAfterTheKeyWasLastSeen) {
-  ElectionCandidate it;
-  LastPrimary last_primary;
-  AsyncElection election(it.etcd, it.server, it.eligibility, it.watch, last_primary, it.request, it.acquisition);
-  it.config().synchronous_mode = model::SyncMode::off;
-  it.keys.sync.reset();
-  it.etcd.observe(it.step());
+  AsyncCandidate it;
   const BootTime seen_at = it.view.now;
   it.keys.leader.reset();
   it.keys.members.erase("a");
@@ -176,19 +182,14 @@ TEST(AsyncElectionPart, WaitsForTtlAfterTheKeyWasLastSeen) {
   it.step(2s);
   it.renew(it.lock);
 
-  election.compete(it.step_at(seen_at + 3s - 1ms));
+  it.election.compete(it.step_at(seen_at + 3s - 1ms));
   EXPECT_FALSE(it.emitted<Txn>());
-  election.compete(it.step(1ms));
+  it.election.compete(it.step(1ms));
   EXPECT_EQ(it.written<std::string>(KeyKind::leader), "b");
 }
 
 TEST(AsyncElectionPart, DefersToAnEqualMemberWithCopiesOfTheLogicalSlots) {
-  ElectionCandidate it;
-  LastPrimary last_primary;
-  AsyncElection election(it.etcd, it.server, it.eligibility, it.watch, last_primary, it.request, it.acquisition);
-  it.config().synchronous_mode = model::SyncMode::off;
-  it.keys.sync.reset();
-  it.etcd.observe(it.step());
+  AsyncCandidate it;
   it.keys.leader.reset();
   it.keys.members.erase("a");
   it.step(3s);
@@ -199,7 +200,7 @@ TEST(AsyncElectionPart, DefersToAnEqualMemberWithCopiesOfTheLogicalSlots) {
     other.api_answered = true;
     other.timeline = 1;
     other.position = Lsn{1000};
-    election.compete(it.same_step());
+    it.election.compete(it.same_step());
     return it.written<std::string>(KeyKind::leader) == "b";
   };
   give_slot_copy_to_c(it);
