@@ -59,7 +59,10 @@ void Cluster::damage_kept_member() {
     kept.disk.data.can_start = false;
   } else {
     count(kept.name, "fault: outdated replication password");
-    kept.disk.data.rejects_logins_until = now() + draw(random_, 5s, 50s);
+    const Time until = now() + draw(random_, 5s, 50s);
+    for (Member& member : members_) {  // a member that was never converted has the same password
+      if (member.disk.data.system == etcd_->record->old_system) member.disk.data.rejects_logins_until = until;
+    }
   }
 }
 
