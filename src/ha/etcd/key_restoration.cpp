@@ -20,10 +20,19 @@ using model::TermRecord;
 void KeyRestoration::restore(Step& step) {
   step.observe(100ms);
   // A member whose report is needed may remember nothing. The data on disk then decides.
-  if (!step.paused() && step.no_cluster() && !step.keys().term &&
-      step.now >= etcd_.reset_since() + 3 * step.budgets.ttl && recovery_.recover(step))
-    return;
-  step.say(Situation::etcd_replaced);
+  const bool compares_disks = !step.paused() && step.no_cluster() && !step.keys().term &&
+                              step.now >= etcd_.reset_since() + 3 * step.budgets.ttl;
+  if (!compares_disks) {
+    step.say(Situation::etcd_replaced);
+    return restore_from_memory(step);
+  }
+  if (recovery_.recover(step)) return;
+  std::string comparison = step.state();  // it tells the operator what to do
+  restore_from_memory(step);
+  step.say(std::move(comparison));
+}
+
+void KeyRestoration::restore_from_memory(Step& step) {
   const model::ClusterView& known = etcd_.last_known();
   if (step.stopped() && known.term && known.term->value.leader != step.self.name && !step.paused())
     server_.start_standby(step, step.state());

@@ -22,6 +22,7 @@ class KeyRestoration {
   void restore(Step& step);
 
  private:
+  void restore_from_memory(Step& step);
   void add_remembered_keys(const Step& step, Txn& txn) const;
   void restore_as_leader(Step& step);
   void name_last_leader(Step& step);

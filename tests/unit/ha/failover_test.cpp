@@ -168,6 +168,14 @@ TEST(Failover, an_etcd_that_was_wiped_is_written_again_by_the_last_primary) {
   )");
 }
 
+TEST(Failover, a_replica_names_the_command_if_the_last_leader_does_not_return_to_a_wiped_etcd) {
+  Rig b("b");
+  b.run("etcd: wiped\na: lost\nwait 3s");
+  EXPECT_FALSE(b.state.contains("pgdba cluster recover")) << b.state;
+  b.run("wait 30s");
+  EXPECT_TRUE(b.state.ends_with("pgdba cluster recover")) << b.state;
+}
+
 // In pause the primary serves on meanwhile: the same one in the same term.
 TEST(Failover, an_etcd_that_was_wiped_in_pause_stops_nobody) {
   Rig a("a");
