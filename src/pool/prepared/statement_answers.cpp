@@ -1,5 +1,6 @@
 // What a server's answers tell about prepared statements, and errors about them in the client's terms.
 #include <algorithm>
+#include <array>
 #include <functional>
 #include <utility>
 
@@ -118,7 +119,13 @@ std::string StatementRelay::client_error(const Requests::Failed& failed, std::st
   const wire::ErrorFields fields = wire::parse_error_response(body).value_or(wire::ErrorFields{});
   if (failed.outdated) return changed_result_error(fields, server_.transaction.failed());
   std::string message;
-  if (failed.refused && fields.severity == "ERROR") wire::append_error(message, server_.refusal);
+  // The errors that the pooler provokes in place of a refused Query, Parse or Bind. exit_on_error makes them FATAL.
+  constexpr std::array<std::string_view, 3> kProvoked{"42601", "08P01", "26000"};
+  if (failed.refused && (fields.severity == "ERROR" || std::ranges::contains(kProvoked, fields.sqlstate))) {
+    wire::ErrorFields refusal = server_.refusal;
+    refusal.severity = fields.severity;
+    wire::append_error(message, refusal);
+  }
   const size_t at = fields.message.find("PGDBA_");
   if (!message.empty() || at == std::string_view::npos) return message;
   // PostgreSQL names the statement, for example when a Bind has the wrong number of parameters.

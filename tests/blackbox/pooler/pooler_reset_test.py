@@ -224,6 +224,11 @@ def test_a_reset_in_doubtful_quoting_is_refused(pooler, sql):
         a.sql(sql)  # it has no such startup parameter
 
 
+def test_a_refusal_names_its_reason_with_exit_on_error(pooler):
+    with two(pooler(), options="-c work_mem=8MB -c exit_on_error=on") as (_, b):
+        assert sqlstate(b, r"select 'a\'; reset work_mem; --'") == "0A000"
+
+
 def test_a_write_that_postgresql_18_does_not_commit_is_not_acknowledged():
     with running_postgres(binaries=programs(18)) as server, poolers_with_one_connection(server) as make:
         server.sql("create role joe login superuser")
