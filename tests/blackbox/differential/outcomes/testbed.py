@@ -24,6 +24,7 @@ from .oracle import Oracle, Violation, check_reads_are_retried
 
 SERVER_SETTINGS = ("max_connections=300", "shared_buffers=64MB", "max_worker_processes=0", "jit=off", "max_wal_size=64MB", "autovacuum=off",
                    PRIMARY_STARTS)  # without it, the pooler resolves no commit
+STAMP_QUERY = "SELECT xmin x FROM pg_class"  # part of the query with which each refresh of the catalog begins
 KEYS_PER_RUN = 50
 CASES_PER_VACUUM = 200
 RECOVERY_OUTCOMES = ("committed", "retried", "replayed", "restored", "aborted", "unknown", "disconnected")
@@ -43,6 +44,7 @@ class Lane:
         self.administrator = wire.Wire(postgres.port, database=database, seconds=SECONDS)
         self.relay = CutSequence(postgres.port, crash_warning)
         self.cases = 0
+        self.unread_ddl_at = None
 
     def close(self):
         self.relay.close()
@@ -66,6 +68,17 @@ class Lane:
         """The pooler cannot notice an object that is created and dropped between two of its catalog queries. DDL through it tells it of the change."""
         with wire.Wire(port, schema.ROLE, self.database, seconds=SECONDS) as connection:
             connection.sql("alter role current_user reset work_mem")
+        self.unread_ddl_at = self.administrator.value("select clock_timestamp()")
+
+    def await_refresh(self):
+        """Until the pooler has read the catalog again after DDL, it cannot prove that a statement only reads. A slow refresh delays the next one."""
+        refreshes = (f"select count(*) from pg_stat_activity where datname = current_database() and usename = '{schema.ROLE}' "
+                     f"and query_start > '{self.unread_ddl_at}' and query like '%{STAMP_QUERY}%'")
+        wait_until("the pooler refreshes its catalog", 60, lambda: int(self.administrator.value(refreshes)))
+        self.unread_ddl_at = None
+
+    def retries_reads(self, cuts):
+        return [cut.manner for cut in cuts] == [CRASH] and self.configuration[0] != "off"
 
     def interfere(self, case):
         if case.rival:
@@ -93,7 +106,7 @@ class Lane:
         effects = self.effects(first_key)
         try:
             Oracle(case, effects, bool(cuts)).check(exchanges)
-            if [cut.manner for cut in cuts] == [CRASH] and self.configuration[0] != "off":
+            if self.retries_reads(cuts):
                 check_reads_are_retried(exchanges)
         except Violation as violation:
             lines = [str(violation), "session_tracking = {}, transaction_recovery = {}".format(*self.configuration),
@@ -116,6 +129,8 @@ class Lane:
         verdict, messages = self.run(port, case, first_key, [])
         if verdict.kind:
             return dataclasses.replace(verdict, kind=f"without a cut, {verdict.kind}")
+        if self.unread_ddl_at and self.retries_reads(case.cuts) and not case.changing:
+            self.await_refresh()
         self.define(case, 1)
         if schema.DROPPED in case.states or case.changing == "relation":
             self.show_definitions(port)
