@@ -15,7 +15,8 @@ ALLOWED = {
     "login-warnings":
         "Clients receive no warnings about invalid role defaults. The startup parameters `transaction_isolation`, `transaction_read_only` and "
         "`transaction_deferrable`, which have no lasting effect, are not validated. The others are applied by `SET`, so they do not affect which "
-        "libraries are preloaded, a missing tablespace is an error, and `session_authorization` takes effect.",
+        "libraries are preloaded, a missing library is reported before them, a missing tablespace is an error, and `session_authorization` takes "
+        "effect.",
     "late-login":
         "If an entry follows a cluster and no server has checked a login within 200 ms, the pooler admits the client. The reported parameters "
         "can then differ, and the first statement brings the right ones or the error.",

@@ -44,7 +44,7 @@ def ends_comparison(steps, direct, pooled):
             "temp table origin" in str(each) for each in steps if each.client == step.client):
         return True  # reparse
     if isinstance(step, Connect) and errors(pooled, "^tablespace .* does not exist|^could not access file"):
-        return bool(re.search("(?i)tablespace|libraries", str(step)))  # login-warnings
+        return bool(re.search("(?i)tablespace|libraries", str(step)) or errors(direct, "parameter"))  # login-warnings
     if direct.events[-2:] == [("NoData",), ("ReadyForQuery", "E")] and errors(pooled, "current transaction is aborted"):
         return True  # extra-errors
     if errors(direct, "bind message supplies") and [event[0] for event in direct.events] == [event[0] for event in pooled.events]:
