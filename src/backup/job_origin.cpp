@@ -37,6 +37,8 @@ struct RestoredLeader {
 Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address, const std::string& origin) {
   const std::vector<Fork> forks = parse_forks(origin);
   if (forks.empty()) return fail(Errc::invalid, "the restored timeline has no history");
+  // Streaming the end of a timeline needs the next timeline's file, but recovery fetches only a segment's newest file.
+  const uint64_t earlier_fork = forks.size() < 3 ? 1 : forks[forks.size() - 3].end - 1;
   const std::string sql = fmt::format(
       "SELECT timeline, segment, convert_from(pg_read_binary_file('pg_wal/' || timeline || '.history', 0, 1000000, "
       "true), 'SQL_ASCII') AS history, "
@@ -44,11 +46,11 @@ Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address
       "convert_from(pg_read_binary_file('postgresql.auto.conf', 0, 1000000, true), 'SQL_ASCII') AS altered, "
       "EXISTS (SELECT FROM pg_ls_dir('pg_wal', false, false) AS file WHERE substr(file, 9) = segment) AS kept, "
       "(SELECT string_agg(file, ' ') FROM pg_ls_dir('pg_wal', false, false) AS file WHERE file LIKE '%.history') "
-      "AS history_files, "
+      "AS history_files, substr(pg_walfile_name('{}'), 9) = segment AS skipped_timeline, "
       "pg_current_wal_insert_lsn() AS target, pg_current_xact_id() "  // its commit is a record behind the target
       "FROM substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) AS timeline, substr(pg_walfile_name('{}'), 9) AS "
       "segment",
-      format_lsn(Lsn{forks.back().end + 1}));
+      format_lsn(Lsn{earlier_fork}), format_lsn(Lsn{forks.back().end + 1}));
   const auto rows = job.runner.ask(pg::target_for(address, job.rewind, "postgres", "pgdba_backup"), sql);
   if (!rows) return std::unexpected(rows.error());
   const auto field = [&](const char* name) { return std::string(rows->text(0, name).value_or("")); };
@@ -56,6 +58,8 @@ Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address
     return fail(Errc::denied, "the leader is not running on the restored data");
   if (field("kept") != "t")
     return fail(Errc::denied, "the leader no longer has the first WAL segment after the restore");
+  if (field("skipped_timeline") == "t")
+    return fail(Errc::denied, "the WAL segment of the recovery target contains several changes of the timeline");
   return RestoredLeader{address,         field("timeline"), field("history"),       field("segment"),
                         field("target"), field("rules"),    field("history_files"), field("altered")};
 }

@@ -14,6 +14,13 @@ def test_short_history(make_cluster):
     history.check(next(one for one in history.targets if one.after == "drop_database"))
 
 
+def test_a_target_after_two_failovers_in_one_segment(make_cluster):
+    """The replica restored the whole backup before it found that it could not follow the leader."""
+    history = History(make_cluster(nodes=2), seed=0, kinds=["time"])
+    history.run(["switch_wal", "commit", "crash", "crash", "commit", "commit"])
+    history.check(history.targets[-1])
+
+
 @pytest.mark.parametrize("number", range(searches.scaled(5)))
 def test_random_history(make_cluster, number):
     seed = searches.seed() + number

@@ -45,6 +45,13 @@ def read_contents(sql):
                     sequence=int(sql("select last_value from counter", "postgres")[0]))
 
 
+def forks_in_first_segment(restored):
+    """How many timelines end in the WAL segment in which the restored one begins."""
+    segments = restored.sql(r"""select substr(pg_walfile_name(fork[1]::pg_lsn + 1), 9) from pg_control_checkpoint(),
+        regexp_matches(pg_read_file('pg_wal/' || upper(lpad(to_hex(timeline_id), 8, '0')) || '.history'), '^\d+\t(\S+)', 'gn') as fork""")
+    return segments.count(segments[-1])
+
+
 class History:
     """Each method in STEPS changes the cluster and the model. A target is recorded before every step."""
 
@@ -257,4 +264,5 @@ class History:
             streaming = "select count(*) from pg_stat_replication where state = 'streaming' and application_name like 'pg-%'"
             assert int(restored.sql(streaming)[0]) == len(self.cluster.nodes) - 1, restored.result
             logs = self.cluster.run("logs", "--name", restored.name, "-n", "5000").out
-            assert logs.count("this replica was created from a backup") == len(self.cluster.nodes) - 1, logs
+            expected = "several changes of the timeline" if forks_in_first_segment(restored) > 2 else "this replica was created from a backup"
+            assert logs.count(expected) == len(self.cluster.nodes) - 1, logs
