@@ -12,6 +12,7 @@ pooler, PostgreSQL and this program take together, in cores; --growth how many K
 import argparse
 import collections
 import contextlib
+import math
 import os
 import pathlib
 import random
@@ -34,6 +35,7 @@ POOL = 6
 # What a client may be told when its backend is terminated, or when the administrator has closed its server.
 LOST = {"57P01", "08006", "08007", "08P01", ""}
 KEPT_ENOUGH = "53300"  # as many clients keep a server as may
+RECALLED = "57P01 the pooler was paused or reconfigured"
 # What clients SET, with the values that they choose from; the first is what everybody has who has SET nothing.
 SETTINGS = {"work_mem": ["4MB", "5MB", "6MB"], "search_path": ['"$user", public', "public, soak", '"odd name", public'], "lock_timeout": ["0", "7s", "8s"],
             "soak.own": [None, "a", "it''s b"]}
@@ -68,6 +70,7 @@ class Soak:
         self.resting = threading.Semaphore(0)
         self.over = False
         self.terminated_at = -100.0
+        self.recalled_at = -100.0  # PAUSE and RECONNECT disconnect pinned clients
 
     def fail(self, text):
         with self.lock:
@@ -80,6 +83,13 @@ class Soak:
 
     def console(self, command):
         return console(self.pooler, command)
+
+    def recall(self, command):
+        self.recalled_at = math.inf
+        try:
+            self.console(command)
+        finally:
+            self.recalled_at = time.monotonic()
 
 
 def descriptors(pid):
@@ -112,7 +122,7 @@ class Client(threading.Thread):
             if not self.soak.go_on.is_set():
                 self.soak.resting.release()
                 self.soak.go_on.wait()
-            action = self.random.choices(actions, weights)[0]
+            action, began = self.random.choices(actions, weights)[0], time.monotonic()
             try:
                 if self.wire is None:
                     self.connect()
@@ -121,8 +131,11 @@ class Client(threading.Thread):
             except Failed as error:
                 self.drop()
                 # A server that was terminated, and nothing else, excuses the end of a connection.
-                if error.sqlstate == KEPT_ENOUGH and action in (self.temporary, self.lock, self.listen, self.cursor, self.prepared_by_name):
+                pins = action in (self.temporary, self.lock, self.listen, self.cursor, self.prepared_by_name)
+                if pins and error.sqlstate == KEPT_ENOUGH:
                     self.soak.did("kept enough")
+                elif pins and RECALLED in str(error) and began < self.soak.recalled_at:
+                    self.soak.did("recalled")
                 elif error.sqlstate not in LOST or time.monotonic() - self.soak.terminated_at > 15:
                     self.soak.fail(f"client {self.number}, {action.__name__}: {error}")
                 else:
@@ -468,11 +481,11 @@ class Administrator(threading.Thread):
                     else:
                         os.kill(self.soak.pooler.pid, signal.SIGHUP)
                 elif action == "pause":
-                    self.soak.console("PAUSE")
+                    self.soak.recall("PAUSE")
                     time.sleep(0.2)
                     self.soak.console("RESUME")
                 elif action == "reconnect":
-                    self.soak.console("RECONNECT")
+                    self.soak.recall("RECONNECT")
                 elif action == "one thread":  # this and the next last until a reload
                     self.soak.console("SET workers_share_thread = 1")
                 elif action == "socket":
