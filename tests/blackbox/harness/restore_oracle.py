@@ -47,9 +47,9 @@ def read_contents(sql):
 
 def forks_in_first_segment(restored):
     """How many timelines end in the WAL segment in which the restored one begins."""
-    segments = restored.sql(r"""select substr(pg_walfile_name(fork[1]::pg_lsn + 1), 9) from pg_control_checkpoint(),
-        regexp_matches(pg_read_file('pg_wal/' || upper(lpad(to_hex(timeline_id), 8, '0')) || '.history'), '^\d+\t(\S+)', 'gn') as fork""")
-    return segments.count(segments[-1])
+    segments = restored.sql(r"""select string_agg(substr(pg_walfile_name(fork[1]::pg_lsn + 1), 9), ' ') from pg_control_checkpoint(),
+        regexp_matches(pg_read_file('pg_wal/' || upper(lpad(to_hex(timeline_id), 8, '0')) || '.history'), '^\d+\t(\S+)', 'gn') as fork""")[0].split()
+    return segments.count(max(segments))
 
 
 class History:
