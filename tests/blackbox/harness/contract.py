@@ -11,8 +11,9 @@ def assert_refused(done, hint="", code=3):
     assert done.code == code and len(reason.split()) > 4 and next_command.strip() and hint in next_command, done
 
 
-def check_contract(pgdba, name, kind, replica, directory):
-    """`pgdba(*words)` returns a result without checking it. It runs on the machine of `replica`, and can write to `directory`."""
+def check_contract(pgdba, name, kind, replica, directory, root=""):
+    """`pgdba(*words)` returns a result without checking it. It runs on the machine of `replica`, and can write to `directory`.
+    The test sees that machine's files under `root`."""
     def run(command, *arguments):
         """The result, or None after a proper refusal."""
         done = pgdba(*command.split(), "--name", name, *arguments)
@@ -56,8 +57,9 @@ def check_contract(pgdba, name, kind, replica, directory):
     run("cluster config set", "max_timelines_history=17", "--yes")
     assert "max_timelines_history: 17" in run("cluster config show").out
     if kind != "external":  # where it needs a superuser's password
-        pathlib.Path(directory, "cluster.yml").write_text(run("cluster export").out)
-        assert "max_timelines_history: 17" in pathlib.Path(directory, "cluster.yml").read_text()
+        exported = run("cluster export").out
+        assert "max_timelines_history: 17" in exported
+        pathlib.Path(f"{root}{directory}/cluster.yml").write_text(exported)
         run("cluster diff", f"{directory}/cluster.yml")
     run("cluster reload")
     for command, paused in (("cluster pause", True), ("cluster resume", False)):

@@ -73,7 +73,7 @@ def test_postgresql_writes_into_directories_that_are_named_later(db):
 
 
 def test_deployment_contract(db):
-    check_contract(lambda *words: db[1].command("pgdba", *words, code=None), "prod", "server", db[1].name, "/root")
+    check_contract(lambda *words: db[1].command("pgdba", *words, code=None), "prod", "server", db[1].name, "/root", f"/proc/{db[1].first}/root")
     followed = typed(db[1], "timeout 6 pgdba logs -f -n 1 keeper & sleep 2; pgdba stop keeper; pgdba start; wait")
     assert "keeper | Stopped" in followed
 
