@@ -150,7 +150,8 @@ Result<Catalog> verify_archive(Job& job, const Repository& repository) {
 Result<void> record_stanza_job(Job& job, const jobs::RecordStanza& /*order*/) {
   const auto turn = job.turn("stanza update", kQuestion);
   if (!turn) return std::unexpected(turn.error());
-  return job.repository().and_then([&](const Repository& own) { return record_current_stanza(job.runner, own); });
+  return job.repository().and_then(
+      [&](const Repository& own) { return record_current_stanza(job.runner, own, job.scratch.path); });
 }
 
 Result<jobs::Flushed> flush_job(Job& job, const jobs::Flush& /*order*/) {

@@ -134,7 +134,7 @@ def test_an_unused_stanza_with_another_key_is_ignored(lone):
     assert f"ignoring stanza {unused}" in list_copy(0)
     os.mkdir(f"{repository}/archive/{unused}/15-1")
     assert f"using the current stanza, {plan['stanza']}" in list_copy(0)
-    os.remove(f"{repository}/backup/{plan['stanza']}/pgdba.current.1")
+    os.remove(*glob.glob(f"{repository}/archive/{plan['stanza']}/*/pgdba.current.1"))
     assert f"{unused} (needs another key)" in list_copy(3), "without a record, a stanza with WAL may be the current one"
 
 
@@ -149,14 +149,14 @@ def test_the_repository_records_the_current_stanza(make_cluster):
     second = backups.listed(cluster)["stanza"]
 
     def forget():
-        for record in glob.glob(f"{repository}/backup/*/pgdba.current.*"):
+        for record in glob.glob(f"{repository}/archive/*/*/pgdba.current.*"):
             os.remove(record)
 
     # The leader adds the record to a repository of an earlier version.
     cluster.down()
     forget()
     cluster.up()
-    wait_until("the stanza is recorded", 30, lambda: glob.glob(f"{repository}/backup/{second}/pgdba.current.*"))
+    wait_until("the stanza is recorded", 30, lambda: glob.glob(f"{repository}/archive/{second}/*/pgdba.current.*"))
     cluster.purge()
     for path in glob.glob(f"{repository}/*/{first}/**", recursive=True):
         os.utime(path)
