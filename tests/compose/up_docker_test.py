@@ -57,9 +57,9 @@ class CommandLines:
 
     def watch(self):
         while not self.stop.wait(0.005):
-            for path in pathlib.Path("/proc").glob("[0-9]*/cmdline"):
+            for process in pathlib.Path("/proc").glob("[0-9]*"):
                 try:
-                    self.seen.add(path.read_bytes())
+                    self.seen.add((process / "cmdline").read_bytes())
                 except OSError:
                     pass
 
