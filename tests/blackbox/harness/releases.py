@@ -378,3 +378,10 @@ def executables(server):
 
 def supervised_pid(server, service):
     return re.search(r"^pid=(\d+)", server.command("cat", f"/var/lib/pgdba/{NODE_CLUSTER}/supervised/{service}.run").out, re.M)[1]
+
+
+def restart_agent(server):
+    old = supervised_pid(server, "agent")
+    server.command("kill", "-s", "USR2", old)  # as `systemctl restart` does
+    wait_until(f"a new agent responds on {server.name}", 60,
+               lambda: supervised_pid(server, "agent") != old and server.command("curl", "-fskm", 5, "https://127.0.0.1:8008/liveness"), every=0.5)

@@ -16,7 +16,7 @@ from harness.node_etcd import LONG_TTL, TTL, etcdctl, leads_etcd, long_etcd_leas
 from harness.node_leader import wait_for_writes
 from harness.nodes import CONFIG_DIR, end_of, install, listed, run, shown_end, sign, silent
 from harness.partitions import POSTGRES, drop
-from harness.releases import _network_of
+from harness.releases import _network_of, restart_agent
 from harness.timing import record_time
 from harness.waiting import wait_until
 
@@ -127,7 +127,8 @@ def no_route_between(one, other):
 
 @pytest.mark.parametrize("lost", ["replica", "primary", "link", "route"])
 def test_the_remaining_data_server_does_not_wait_for_ttl(cluster, lost):
-    time.sleep(3 * TTL if lost != "replica" else 0)  # the backoff after an earlier failover
+    if lost != "replica":
+        restart_agent(cluster.replica)  # otherwise the backoff after an earlier failover applies for 3 * LONG_TTL
     wait_until("the etcd leader is not on the primary", 60, lambda: not leads_etcd(cluster.primary), every=0.5)
     remaining = cluster.primary if lost == "replica" else cluster.replica
     with long_etcd_lease(cluster.primary):

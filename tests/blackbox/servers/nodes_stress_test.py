@@ -19,7 +19,7 @@ from harness.journal import CheckedThread
 from harness.node_etcd import TTL, term
 from harness.node_leader import wait_for_writes
 from harness.nodes import create, join
-from harness.releases import supervised_pid, wait_healthy, write_load
+from harness.releases import restart_agent, wait_healthy, write_load
 from harness.waiting import wait_until
 
 SECONDS = searches.scaled(480)
@@ -126,7 +126,7 @@ class Interruptions:
     def _run(self):
         primary, second, third = self.members
         stalls = [(self._stall, *group) for others in ([second], [third], [second, third]) for group in ([primary], others)]
-        restarts = [(self._restart_agent, server) for server in (second, third, primary)]
+        restarts = [(restart_agent, server) for server in (second, third, primary)]
         # A restarted agent does not vote for ttl/2. The primary comes last, after more stalls, so that the voters could replace it.
         for action, *targets in itertools.cycle([*restarts[:2], *stalls, restarts[2], *stalls]):
             if self._stop.wait(self.random.uniform(2, 5)):
@@ -145,12 +145,6 @@ class Interruptions:
             for process in stopped:
                 process.send(signal.SIGCONT)
         self.longest_stall = max(self.longest_stall, time.monotonic() - began)
-
-    def _restart_agent(self, server):
-        old = supervised_pid(server, "agent")
-        server.command("kill", "-s", "USR2", old)  # as `systemctl restart` does
-        wait_until(f"a new agent responds on {server.name}", 60,
-                   lambda: supervised_pid(server, "agent") != old and server.command("curl", "-fskm", 5, "https://127.0.0.1:8008/liveness"), every=0.5)
 
 
 def test_overload_causes_no_failover(members, capsys):
