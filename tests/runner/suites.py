@@ -65,6 +65,10 @@ def toolchain_check(title: str, name: str) -> Command:
     return Command(title, "tools/check-toolchain", name)
 
 
+def release_build(commit: str) -> Command:
+    return Command(f"the program of {commit}", "tools/build-release", commit)
+
+
 def family(name: str) -> str:
     """long-servers-1 and long-servers-2 are the parts of long-servers."""
     return re.sub(r"-\d+$", "", name)
@@ -91,9 +95,9 @@ REGULAR = {
 }
 
 LONG_OBSTACLES = {
-    **dict.fromkeys(("long-advice", "long-copies", "long-description", "long-healing", "long-ipv6", "long-names", "long-package", "long-progress",
-                     "long-reads", "long-released", "long-servers", "long-stress", "long-timeouts"), machine.lacks_root),
-    **dict.fromkeys(("long-conda", "long-dist", "long-life", "long-upgrade"), lacks_root_or_micromamba),
+    **dict.fromkeys(("long-advice", "long-copies", "long-description", "long-healing", "long-ipv6", "long-names", "long-progress", "long-reads",
+                     "long-released", "long-servers", "long-stress", "long-timeouts"), machine.lacks_root),
+    **dict.fromkeys(("long-conda", "long-dist", "long-life", "long-package", "long-upgrade"), lacks_root_or_micromamba),
     "long-import": machine.lacks_micromamba,
 }
 LONG_WITH_MANUAL = ("long-backup", "long-dist", "long-docker", "long-matrix", "long-monitoring", "long-package", "long-servers", "long-upgrade")
@@ -102,7 +106,13 @@ LONG_RANDOM = ("long-differential", "long-healing", "long-life-3", "long-life-4"
 LONG_ALONE = ("long-conda", "long-dist", "long-package-1", "long-package-2", "long-recovery-2", "long-released", "long-servers", "long-stress",
               "long-upgrade")
 # Built first, so that the compiler neither uses a test's time nor delays the tests beside it.
-LONG_RELEASE_BUILDS = {"long-released": ["7046e0a", "769dd78", "54a0882", "639e9f3"], "long-dist-2": ["639e9f3"]}
+PORTABLE_BUILD = Command("the portable packages", "make", "dist")
+LONG_BUILDS = {
+    "long-released": [release_build(commit) for commit in ("7046e0a", "769dd78", "54a0882", "639e9f3")],
+    "long-dist": [PORTABLE_BUILD],
+    "long-dist-2": [release_build("639e9f3"), PORTABLE_BUILD],
+    "long-package-2": [Command("the program for Debian 13", "tools/build-for-debian", "13")],
+}
 LONG_COMPILATIONS = ["src", "sim fuzz tests"]
 LONG_SIMULATIONS = [
     [search(5000, "without a focus"), search(700, "with two members", "--focus pair"), search(30000, "of major upgrades", "--upgrade"),
@@ -148,10 +158,7 @@ def long_schedule(name: str) -> Suite:
     if family(name) == "long-docker":
         tests = ComposeTests(f"Docker Compose tests ({name})", SCHEDULES.selection([name]), rivals=True)
         return Suite("all", machine.lacks_docker, compose=tests, runs_manual=True)
-    commits = LONG_RELEASE_BUILDS.get(name) or LONG_RELEASE_BUILDS.get(family(name), [])
-    builds = [Command(f"the program of {commit}", "tools/build-release", commit) for commit in commits]
-    if family(name) == "long-dist":
-        builds.append(Command("the portable packages", "make", "dist"))
+    builds = LONG_BUILDS.get(name) or LONG_BUILDS.get(family(name), [])
     names = {name, family(name)}
     return Suite("all", LONG_OBSTACLES.get(family(name), lambda: None), builds, schedule=name, on_disk=True, runs_manual=family(name) in LONG_WITH_MANUAL,
                  random=not names.isdisjoint(LONG_RANDOM), shares_machine=names.isdisjoint(LONG_ALONE))

@@ -26,14 +26,9 @@ def build_package(release):
     if f'VERSION_ID="{release}"' in pathlib.Path("/etc/os-release").read_text():
         said = run(TOOL, "deb", seconds=600, env={**os.environ, "PGDBA_PROGRAM": PROGRAM})
     else:
-        tree = ROOT / "tools" / "debian-tree"
-        run(tree, release, "--packages", "build dpkg-dev", seconds=1800)
-        build = f"build/package-debian{release}"
-        script = f"""export CCACHE_DIR="$PWD/build/ccache-debian{release}" PGDBA_PROGRAM={build}/bin/pgdba
-            cmake -S . -B {build} -G Ninja -DCMAKE_BUILD_TYPE=Release -DCMAKE_CXX_FLAGS_RELEASE=-O2 -DCMAKE_UNITY_BUILD=ON -DPGDBA_TESTS=OFF >&2
-            cmake --build {build} -j {os.environ.get("JOBS", os.cpu_count())} --target pgdba >&2
-            tools/package deb"""
-        said = run(tree, "run", release, "--bind", ROOT, "--chdir", ROOT, "--", "sh", "-ec", script, seconds=5400)
+        program = run(ROOT / "tools" / "build-for-debian", release, seconds=7200).strip()
+        said = run(ROOT / "tools" / "debian-tree", "run", release, "--bind", ROOT, "--chdir", ROOT, "--", "env", f"PGDBA_PROGRAM={program}", TOOL, "deb",
+                   seconds=600)
     # A private copy, because another test process may overwrite the one in build/.
     directory = tempfile.mkdtemp(prefix="pgdba-package-")
     os.chmod(directory, 0o755)
