@@ -105,8 +105,8 @@ LONG_RANDOM = ("long-differential", "long-healing", "long-life-3", "long-life-4"
 # These compile, install or keep both cores busy, or need spare processor time: under overload, etcd's majority must still renew the leader lock.
 LONG_ALONE = ("long-conda", "long-dist", "long-package-1", "long-package-2", "long-recovery-2", "long-released", "long-servers", "long-stress",
               "long-upgrade")
-# Built first, so that the compiler neither uses a test's time nor delays the tests beside it.
 PORTABLE_BUILD = Command("the portable packages", "make", "dist")
+# Built first, so that the compiler neither uses a test's time nor delays the tests beside it.
 LONG_BUILDS = {
     "long-released": [release_build(commit) for commit in ("7046e0a", "769dd78", "54a0882", "639e9f3")],
     "long-dist": [PORTABLE_BUILD],
