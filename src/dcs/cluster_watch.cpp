@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "net/log.h"
 #include "wire/cluster_view.h"
@@ -30,16 +31,18 @@ Task<void> ClusterWatch::run() {
     std::unique_ptr<Watch> watch = store_.watch(prefix_, view_.revision);
     const uint64_t epoch = epoch_;
     bool usable = true;
+    bool interrupted = false;
     // A reading by somebody else may have found another etcd meanwhile: this watch would follow the old one.
     while (usable && epoch_ == epoch) {
       Result<WatchBatch> batch = co_await watch->next(loop_.after(1s));
       if (!batch) {
         if (batch.error().code == Errc::timeout) continue;
         failed(batch.error(), "watching");
+        interrupted = true;
         co_await loop_.sleep_for(kPauseAfterFailure);
         continue;
       }
-      heard();
+      if (std::exchange(interrupted, false)) heard();  // a member without a quorum serves watches too
       switch (batch->kind) {
         case WatchBatch::Kind::events: {
           bool changed = false;
@@ -157,6 +160,7 @@ void ClusterWatch::settle_proofs() {
   std::erase_if(proofs_, [this](const Proof& proof) {
     if (proof.revision > view_.revision) return false;
     view_.as_of = std::max(view_.as_of, proof.sent);
+    heard();
     return true;
   });
 }

@@ -259,5 +259,27 @@ TEST_F(ClusterWatchTest, an_old_view_is_read_again_and_a_silent_etcd_leaves_it_o
   with_watch(steps(*this));
 }
 
+// A member without a quorum still reports the progress of a watch.
+TEST_F(ClusterWatchTest, only_a_quorum_ends_the_trouble_of_a_failed_read) {
+  auto steps = [](ClusterWatchTest& t) -> Task<void> {
+    WAIT_UNTIL(t.watch.view() != nullptr);
+    t.store.fails = Error{Errc::unavailable, "no leader"};
+    EXPECT_FALSE(co_await t.watch.read(t.loop.after(1s)));
+    dcs::WatchBatch progress;
+    progress.kind = dcs::WatchBatch::Kind::progress;
+    progress.header.revision = 11;
+    t.store.batches.push_back(progress);
+    t.store.news.notify();
+    WAIT_UNTIL(t.watch.view()->revision == 11);
+    EXPECT_EQ(t.watch.trouble(), "no leader");
+
+    t.watch.wrote(t.watch.sending(), 12);
+    t.store.event(leader_key("a", 12), 12);
+    WAIT_UNTIL(t.watch.view()->revision == 12);
+    EXPECT_EQ(t.watch.trouble(), "");
+  };
+  with_watch(steps(*this));
+}
+
 }  // namespace
 }  // namespace pgdba::dcs
