@@ -183,7 +183,9 @@ def test_the_released_package_is_upgraded_under_load(dist, disk_directory):
     checkout = pathlib.Path(disk_directory, "released")
     run("git", "clone", "--quiet", "--no-checkout", ROOT, checkout)
     run("git", "checkout", "--quiet", releases.LATEST.commit, cwd=checkout)
-    run(checkout / "tools" / "package", "deb", env={**os.environ, "PGDBA_PROGRAM": releases.build(releases.LATEST.commit)}, seconds=600)
+    # dpkg-shlibdeps must find Debian's libstdc++, because that of a newer compiler belongs to no package.
+    environment = {**os.environ, "PGDBA_PROGRAM": releases.build(releases.LATEST.commit), "LD_LIBRARY_PATH": "/usr/lib/x86_64-linux-gnu"}
+    run(checkout / "tools" / "package", "deb", env=environment, seconds=600)
     (released,) = checkout.glob("build/*.deb")
     tree = tree_for("12", released)
     with contextlib.ExitStack() as stack:
