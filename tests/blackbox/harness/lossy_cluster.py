@@ -6,11 +6,12 @@ import base64
 import contextlib
 import functools
 import http.client
+import io
 import os
 import re
 import select
 import socket
-import threading
+import ssl
 
 from . import ports
 from .cluster import Cluster, destroy, fresh_folder
@@ -21,6 +22,27 @@ from .waiting import TimedOut, wait_until
 from .wire import Wire
 
 DATABASES = {"postgres": "role=primary", "postgres_ro": "dbname=postgres role=replica"}
+
+
+class Responses(io.RawIOBase):
+    """Reads from etcd, and forwards the pooler's bytes while it waits: a watch sends and receives at once, and only one thread may use TLS."""
+
+    def __init__(self, client, server):
+        self.client, self.server = client, server
+
+    def readable(self):
+        return True
+
+    def readinto(self, buffer):
+        while True:
+            self.server.setblocking(False)
+            with contextlib.suppress(ssl.SSLWantReadError):
+                return self.server.recv_into(buffer)
+            if self.client in select.select([self.client, self.server], [], [])[0]:
+                if not (data := self.client.recv(65536)):
+                    raise ConnectionAbortedError("the pooler has closed the connection")
+                self.server.setblocking(True)
+                self.server.sendall(data)
 
 
 class EtcdLink(Link):
@@ -37,31 +59,15 @@ class EtcdLink(Link):
             value = value.replace(b"127.0.0.1:%d/" % port, b"127.0.0.1:%d/" % proxy.port)
         return base64.b64encode(value)
 
-    def forward_request(self, requests):
-        """False if the pooler has closed the connection."""
-        head = b""
-        while not head.endswith(b"\r\n\r\n"):
-            if not (line := requests.readline()):
-                return False
-            head += line
-        length = re.search(rb"(?im)^content-length: *(\d+)", head)
-        self.server.sendall(head + requests.read(int(length[1]) if length else 0))
-        return True
-
-    def close_with_client(self):
-        """Ends a watch. Only one thread may use a TLS connection, so this shuts down the socket below it."""
-        with contextlib.suppress(OSError, ValueError):
-            events = select.poll()
-            events.register(self.client, select.POLLRDHUP)
-            events.poll()
-            socket.socket.shutdown(self.server, socket.SHUT_RDWR)
+    def makefile(self, mode):
+        """The input of HTTPResponse."""
+        return io.BufferedReader(Responses(self.client, self.server))
 
     def transfer(self):
-        threading.Thread(target=self.close_with_client, daemon=True).start()
-        with contextlib.suppress(OSError, http.client.HTTPException), self.client.makefile("rb") as requests:
+        with contextlib.suppress(OSError, http.client.HTTPException):
             self.server.do_handshake()
-            while self.forward_request(requests):
-                with http.client.HTTPResponse(self.server) as response:
+            while True:
+                with http.client.HTTPResponse(self) as response:
                     response.begin()
                     self.client.sendall(f"HTTP/1.1 {response.status} {response.reason}\r\nTransfer-Encoding: chunked\r\n\r\n".encode())
                     for line in response:  # a watch sends one JSON document per line

@@ -1,7 +1,10 @@
 """The server connection is cut at every protocol message of a transaction. The reference is the same exchange without recovery and without a cut."""
+import base64
 import concurrent.futures
 import contextlib
+import http.client
 import itertools
+import json
 
 import pytest
 
@@ -112,6 +115,19 @@ def prepared(program):
     with lossy_cluster() as lossy:
         lossy.cluster.primary().sql(f"do $$ begin {SCHEMA}; end $$", 60)
         yield lossy.cluster
+
+
+def test_the_etcd_proxy_serves_a_watch(prepared):
+    """Otherwise each pooler reconnects several times a second, and the TLS handshakes starve the proxy on a busy machine."""
+    request = {"create_request": {"key": base64.b64encode(b"/unused").decode()}}
+    with contextlib.closing(LossyCluster(prepared)) as lossy, contextlib.closing(http.client.HTTPConnection("127.0.0.1", lossy.etcd.port, timeout=20)) as etcd:
+        line = json.dumps(request).encode() + b"\n"
+        chunk = b"%x\r\n%s\r\n" % (len(line), line)
+        etcd.request("POST", "/v3/watch", chunk, {"Transfer-Encoding": "chunked", "Connection": "close"})
+        response = etcd.getresponse()
+        assert json.loads(response.readline())["result"]["created"]
+        etcd.send(chunk)
+        assert json.loads(response.readline())["result"]["watch_id"] == "1"
 
 
 ALL_CASES = [(name, "replay") for name in [*STREAMED, *BLOCKS]] + [(name, "retry") for name in SCENARIOS if name != "read and write in a pipeline"]
