@@ -2,81 +2,19 @@
 
 The pooler reads the cluster's etcd through a proxy that replaces the port in each member's conn_url. With cluster_api it would not verify pgdba.term.
 """
-import base64
 import contextlib
-import functools
-import http.client
-import io
 import os
 import re
-import select
-import socket
-import ssl
 
 from . import ports
 from .cluster import Cluster, destroy, fresh_folder
+from .etcd_proxy import EtcdProxy
 from .pooler import Pooler, open_folder
-from .proxy import Link, Proxy, shut_down
 from .relay import Relay
 from .waiting import TimedOut, wait_until
 from .wire import Wire
 
 DATABASES = {"postgres": "role=primary", "postgres_ro": "dbname=postgres role=replica"}
-
-
-class Responses(io.RawIOBase):
-    """Reads from etcd, and forwards the pooler's bytes while it waits: a watch sends and receives at once, and only one thread may use TLS."""
-
-    def __init__(self, client, server):
-        self.client, self.server = client, server
-
-    def readable(self):
-        return True
-
-    def readinto(self, buffer):
-        while True:
-            self.server.setblocking(False)
-            with contextlib.suppress(ssl.SSLWantReadError):
-                return self.server.recv_into(buffer)
-            if self.client in select.select([self.client, self.server], [], [])[0]:
-                if not (data := self.client.recv(65536)):
-                    raise ConnectionAbortedError("the pooler has closed the connection")
-                self.server.setblocking(True)
-                self.server.sendall(data)
-
-
-class EtcdLink(Link):
-    """Replaces the members' ports in etcd's responses with those of the relay. The pooler's side has no TLS."""
-
-    def __init__(self, relay, context, proxy, client):
-        super().__init__(proxy, client)
-        self.relay = relay
-        self.server = context.wrap_socket(self.server, server_hostname="127.0.0.1", do_handshake_on_connect=False)
-
-    def rewrite(self, match):
-        value = base64.b64decode(match[0])
-        for port, proxy in self.relay.proxies.items():
-            value = value.replace(b"127.0.0.1:%d/" % port, b"127.0.0.1:%d/" % proxy.port)
-        return base64.b64encode(value)
-
-    def makefile(self, mode):
-        """The input of HTTPResponse."""
-        return io.BufferedReader(Responses(self.client, self.server))
-
-    def transfer(self):
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            self.server.do_handshake()
-            while True:
-                with http.client.HTTPResponse(self) as response:
-                    response.begin()
-                    self.client.sendall(f"HTTP/1.1 {response.status} {response.reason}\r\nTransfer-Encoding: chunked\r\n\r\n".encode())
-                    for line in response:  # a watch sends one JSON document per line
-                        line = re.sub(rb'(?<="value":")[^"]+', self.rewrite, line)
-                        # The pooler would otherwise discover etcd's own addresses and bypass the proxy.
-                        line = re.sub(rb'(?<="clientURLs":\[)[^]]+', b'"http://127.0.0.1:%d"' % self.proxy.port, line)
-                        self.client.sendall(b"%x\r\n%s\r\n" % (len(line), line))
-                    self.client.sendall(b"0\r\n\r\n")
-        shut_down(self.client, socket.SHUT_RDWR)
 
 
 class LossyPooler(Pooler):
@@ -93,7 +31,7 @@ class LossyCluster:
     def __init__(self, cluster):
         self.cluster = cluster
         self.relay = Relay(cluster.nodes.values())
-        self.etcd = Proxy(int(cluster.etcd_endpoints()[0].rpartition(":")[2]), functools.partial(EtcdLink, self.relay, cluster.etcd_context()))
+        self.etcd = EtcdProxy(cluster, [(port, proxy.port) for port, proxy in self.relay.proxies.items()])
 
     @contextlib.contextmanager
     def pooler(self, databases=DATABASES, relayed=True, roles=(), **settings):

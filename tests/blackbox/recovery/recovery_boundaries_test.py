@@ -118,7 +118,7 @@ def prepared(program):
 
 
 def test_the_etcd_proxy_serves_a_watch(prepared):
-    """Otherwise each pooler reconnects several times a second, and the TLS handshakes starve the proxy on a busy machine."""
+    """Otherwise each pooler reconnects several times a second."""
     request = {"create_request": {"key": base64.b64encode(b"/unused").decode()}}
     with contextlib.closing(LossyCluster(prepared)) as lossy, contextlib.closing(http.client.HTTPConnection("127.0.0.1", lossy.etcd.port, timeout=20)) as etcd:
         line = json.dumps(request).encode() + b"\n"
@@ -136,7 +136,7 @@ MAIN_CASES = [("simple write", "retry"), ("extended write", "retry"), ("extended
 
 @pytest.mark.parametrize("cases", [MAIN_CASES, ALL_CASES], ids=["main", "all"])
 def test_broken_connection(prepared, cases):
-    """The scenarios run concurrently, because each cut is followed by a pause. More threads would starve the proxies, which share this process."""
+    """The scenarios run concurrently, because each cut is followed by a pause. More threads would starve the relays, which share this process."""
     with concurrent.futures.ThreadPoolExecutor(5) as threads:
         results = [threads.submit(cut_everywhere, prepared, name, mode) for name, mode in cases]
     failures = [str(result.exception()) for result in results if result.exception()]
